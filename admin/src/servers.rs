@@ -1,6 +1,6 @@
 //! Sessions on the publisher and the subscriber, and what the commands read and change there.
 
-pub mod copies;
+pub mod table_sync;
 pub(crate) mod extensions;
 pub mod published;
 pub mod publisher;

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use walbraid_schemas::Stop;
 use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, ReportedName, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::{identifier, qualified, readable};
+use walbraid_schemas::sql::quote::{identifier, qualified, readable};
 
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
 pub use self::label::ObjectLabel;

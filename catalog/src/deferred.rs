@@ -10,7 +10,7 @@ use serde_json::{Value, from_value, json};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::{identifier, qualified};
+use walbraid_schemas::sql::quote::{identifier, qualified};
 
 use crate::name::{find_qualified, former_name, unquote_table};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};

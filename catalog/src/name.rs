@@ -67,7 +67,7 @@ pub fn former_name(subject: &ChangeSubject) -> Option<TableName> {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::quote::{qualified, readable};
+    use walbraid_schemas::sql::quote::{qualified, readable};
 
     use super::*;
 

@@ -8,7 +8,7 @@
 mod access;
 mod archives;
 mod context;
-mod copies;
+mod table_sync;
 mod copy_causes;
 mod describe;
 mod enum_labels;

@@ -13,3 +13,6 @@ pub mod table_sync;
 mod worker;
 
 pub use pipeline::{run, run_with, run_with_options};
+/// Keeps prepared transactions for other targets. This is the only stable Rust interface.
+#[doc(inline)]
+pub use walbraid_subscriber::prepared::recovery;

@@ -30,7 +30,7 @@ use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::group::{Group, Membership};
 use walbraid_reader::metrics::Metrics;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use self::assignment::MemberAssignment;

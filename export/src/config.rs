@@ -9,10 +9,10 @@ use std::time::Duration;
 use rdkafka::ClientConfig;
 use walbraid_debezium::EventSettings;
 use walbraid_kafka::client;
-use walbraid_kafka::snapshot::SideTopics;
+use walbraid_kafka::table_sync::SideTopics;
 use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Identity, Lsn, Table};
 

@@ -12,13 +12,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_debezium::{
     KeyForm, MessageEncoder, OutboxEncoder, TableEncoder, TransactionEncoder, topic_name,
 };
-use walbraid_kafka::error::ErrorCode;
+use walbraid_schemas::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Stop, StopKind, Table, TableRef, names};
+use walbraid_schemas::{Stop, StopKind, Table, TableRef};
+use walbraid_schemas::avro::names;
 
 pub(crate) use self::hidden_columns::follow_hidden_columns;
 use self::registration::TableRegistration;
@@ -303,7 +304,7 @@ impl<'a> EncoderFactory<'a> {
         let registry = require_registry(self.registry.as_ref())?;
         let id = match registry.register_checked(subject, schema).await {
             Ok(id) => id,
-            Err(error) if error.code == Some(ErrorCode::SchemaConflict) => {
+            Err(error) if error.stop.code == Some(ErrorCode::SchemaConflict) => {
                 // The registry's own text can quote the member names of a payload.
                 let message =
                     format!("an event's schema is not compatible with subject \"{subject}\"");

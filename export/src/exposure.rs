@@ -1,9 +1,10 @@
 //! Refuses a table whose events could hold values that should be masked or excluded.
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
-use walbraid_schemas::{Column, Stop, StopKind, Table, quote};
+use walbraid_schemas::{Column, Stop, StopKind, Table};
+use walbraid_schemas::sql::quote;
 
 use crate::config::ExportConfig;
 

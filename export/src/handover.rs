@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use walbraid_kafka::snapshot::TopicRemoval;
+use walbraid_kafka::table_sync::TopicRemoval;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};

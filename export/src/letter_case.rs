@@ -5,7 +5,7 @@
 
 use walbraid_debezium::{ColumnMask, MaskKind};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, StopKind, Table};
 

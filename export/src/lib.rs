@@ -5,11 +5,11 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod admin;
+mod command;
 mod clock;
 mod config;
 mod context;
-mod copies;
+mod table_sync;
 mod encoders;
 mod event_output;
 mod exposure;
@@ -35,8 +35,8 @@ mod topics;
 mod turns;
 mod writer;
 
-pub use admin::TableRewind;
-pub use admin::{
+pub use command::TableRewind;
+pub use command::{
     ExportStatus, ExportWatch, ExportedTable, FormerTable, check_transactions, create_export,
     send_requests,
 };

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::group::{Group, Membership};
-use walbraid_schemas::notice::SET_UP_OR_RESYNC;
+use walbraid_schemas::error::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 
 use self::sessions::run_sessions;

@@ -17,7 +17,7 @@ use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
 use walbraid_schemas::Lsn;
 
 use crate::context::SessionContext;
-use crate::copies::{CopyExporter, FailedCopy};
+use crate::table_sync::{CopyExporter, FailedCopy};
 use crate::links::{BUSY_POLL, LinkExporter, LinkStep, NO_LIMIT};
 use crate::listing::{DueLsns, hold_tables, park_reached_tables, plan_replay, release_tables};
 use crate::state::{ExportState, ExportStop};

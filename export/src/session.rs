@@ -11,7 +11,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::Inventory;
 
 use crate::context::SessionContext;
-use crate::copies::CopyExporter;
+use crate::table_sync::CopyExporter;
 use crate::links::{LinkExporter, LinkStep, NO_LIMIT, choose_pause};
 use crate::listing::{
     InventoryQueue, follow_inventory, follow_requests, settle_renames, settle_unlisted,

@@ -9,13 +9,13 @@ use walbraid_reader::log::transactions::{
     ReadPosition, Start, TransactionReader, refuse_expired_topic,
 };
 use walbraid_schemas::inventory::Inventory;
-use walbraid_schemas::notice::SET_UP_OR_RESYNC;
+use walbraid_schemas::error::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::clock::read_clock_us;
 use crate::config::ExportConfig;
 use crate::context::SessionContext;
-use crate::copies::CopyExporter;
+use crate::table_sync::CopyExporter;
 use crate::links::BUSY_POLL;
 use crate::listing::{follow_inventory, follow_requests, reset_state};
 use crate::producer::TransactionalProducer;

@@ -1,9 +1,9 @@
 //! Classifies Kafka errors as temporary or permanent, and words them.
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
-use walbraid_schemas::notice::SET_UP_OR_RESYNC;
-use walbraid_schemas::stop_text::{self, KAFKA_LOGIN};
-use walbraid_schemas::{Login, Stop, StopKind};
+use walbraid_schemas::error::{ErrorCode, SET_UP_OR_RESYNC};
+use walbraid_schemas::error::login::Login;
+use walbraid_schemas::{Stop, StopKind};
 
 /// Marks a temporary token failure. librdkafka passes such failures back as text only.
 pub(crate) const TOKEN_UNAVAILABLE: &str = "token endpoint is unavailable";
@@ -15,21 +15,6 @@ pub struct Error {
     pub stop: Stop,
     /// Whether a retry can succeed without an operator's action.
     pub is_temporary: bool,
-    /// Tells apart errors of one kind that callers treat differently.
-    pub code: Option<ErrorCode>,
-}
-
-/// The cause of an [`Error`], where its kind is not specific enough.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum ErrorCode {
-    /// The registry finds a schema incompatible with the earlier ones of its subject.
-    SchemaConflict,
-    /// A record batch of the main topic cannot be read.
-    UnreadableBatch,
-    /// Kafka or the registry refused a password or token.
-    RefusedLogin,
-    /// Kafka or the registry does not permit the request to this user.
-    Forbidden,
 }
 
 impl Error {
@@ -40,20 +25,11 @@ impl Error {
         }
     }
 
-    pub(crate) fn refused_login(stop: Stop) -> Self {
-        Self {
-            code: Some(ErrorCode::RefusedLogin),
-            ..stop.into()
-        }
-    }
-
     /// Treats a refused login as temporary. A running process does so, because its secret may be
     /// in the middle of a rotation.
     #[must_use]
     pub fn retrying_login(mut self) -> Self {
-        // An error that was built from a bare stop has no code.
-        self.is_temporary |=
-            self.code == Some(ErrorCode::RefusedLogin) || is_refused_login(&self.stop);
+        self.is_temporary |= self.stop.code == Some(ErrorCode::RefusedLogin);
         self
     }
 }
@@ -63,7 +39,6 @@ impl From<Stop> for Error {
         Self {
             stop,
             is_temporary: false,
-            code: None,
         }
     }
 }
@@ -72,11 +47,6 @@ impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         error.stop
     }
-}
-
-/// Whether Kafka or the registry refused a password or token, as opposed to a missing privilege.
-pub fn is_refused_login(stop: &Stop) -> bool {
-    stop_text::is_refused_login(&stop.message)
 }
 
 /// Whether the error came from the registry rather than from Kafka.
@@ -95,8 +65,8 @@ pub fn refusal(code: Code, reason: &str) -> Option<Stop> {
         Code::Authentication | Code::SaslAuthenticationFailed
             if !reason.contains(TOKEN_UNAVAILABLE) =>
         {
-            let mut stop = Login::User.refused(reason)?;
-            stop.message = format!("{KAFKA_LOGIN}: {reason}");
+            let mut stop = Login::User.refused(reason)?.with_code(ErrorCode::RefusedLogin);
+            stop.message = format!("Kafka authentication failed: {reason}");
             if reason.contains("token") {
                 stop = stop.hint("Check the \"kafka.sasl.oauthbearer\" settings.");
             }
@@ -104,16 +74,6 @@ pub fn refusal(code: Code, reason: &str) -> Option<Stop> {
         }
         _ => None,
     }
-}
-
-/// Like [`refusal`], but tells a refused login from a refused handshake.
-pub fn classify_refusal(code: Code, reason: &str) -> Option<Error> {
-    let stop = refusal(code, reason)?;
-    Some(if code == Code::SSL {
-        stop.into()
-    } else {
-        Error::refused_login(stop)
-    })
 }
 
 /// Classifies the error of a client call.
@@ -134,8 +94,8 @@ pub fn classify_call(error: &KafkaError, topic: Option<&str>) -> Error {
 
 /// Classifies an error code that librdkafka reported with `reason`.
 pub fn classify(code: Code, reason: &str, topic: Option<&str>) -> Error {
-    if let Some(refused) = classify_refusal(code, reason) {
-        return refused;
+    if let Some(refused) = refusal(code, reason) {
+        return refused.into();
     }
     let topic = topic.map_or("the stream's topic".to_owned(), |name| {
         format!("topic \"{name}\"")
@@ -154,9 +114,9 @@ pub fn classify(code: Code, reason: &str, topic: Option<&str>) -> Error {
     };
     let mut stop = Stop::new(kind, message);
     stop.hint = hint(kind, code).map(str::to_owned);
+    stop.code = (kind == StopKind::KafkaAuthorization).then_some(ErrorCode::Forbidden);
     Error {
         is_temporary: kind == StopKind::KafkaUnreachable,
-        code: (kind == StopKind::KafkaAuthorization).then_some(ErrorCode::Forbidden),
         stop,
     }
 }
@@ -280,7 +240,7 @@ mod tests {
             (Code::SSL, "certificate verify failed", None),
             (Code::AllBrokersDown, "", None),
         ] {
-            assert_eq!(classify(code, reason, None).code, expected, "{code}");
+            assert_eq!(classify(code, reason, None).stop.code, expected, "{code}");
         }
     }
 

@@ -10,7 +10,7 @@ pub mod client;
 pub mod error;
 mod http;
 pub mod registry;
-pub mod snapshot;
+pub mod table_sync;
 pub mod topic;
 
 pub use error::Error;

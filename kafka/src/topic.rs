@@ -24,5 +24,5 @@ pub use reader::{RangeReader, ReadError, WHOLE_PARTITION, ends_fetching};
 pub use schema_scan::SchemaScan;
 pub(crate) use spec::SIDE_MESSAGE_BYTES_MAX;
 pub use spec::{TopicSettings, TopicSpec};
-pub use unreadable::UnreadableBatch;
+pub use unreadable::report_unreadable_batch;
 pub use version::check_version;

@@ -16,8 +16,8 @@ use std::sync::Arc;
 pub use walbraid_decode::Streaming;
 pub use walbraid_decode::encoder::RECORD_BYTES_MIN;
 pub use walbraid_kafka::registry::RegistryOptions;
-pub use walbraid_schemas::Registry;
-use walbraid_schemas::SnapshotSettings;
+pub use walbraid_schemas::process::registry::Registry;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 use walbraid_wire::ConnectOptions;
 
 pub use self::resume::{ResumePoint, ResumeSource};

@@ -14,8 +14,8 @@
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
-use walbraid_kafka::error::{ErrorCode, classify, classify_call, is_from_registry};
-use walbraid_schemas::notice::{LaneStop, Remedy};
+use walbraid_schemas::error::Remedy;
+use walbraid_kafka::error::{classify, classify_call, is_from_registry};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 use walbraid_wire::{Error, ServerRole, SqlState};
@@ -40,10 +40,6 @@ pub(crate) enum ProducerFailure {
     BlockedSchema(Stop, Box<BlockedSchema>),
     /// A person must act.
     Definite(Stop),
-    /// Kafka or the registry refused the login. That is definite only before the first one.
-    RefusedLogin(Stop),
-    /// Only a new slot gets past this error, although that is not so for others of its kind.
-    StreamLost(Stop),
     /// Asked for.
     Shutdown,
 }
@@ -70,12 +66,10 @@ impl ProducerFailure {
         }
     }
 
-    /// The error and its remedy, if an operator must act.
-    pub(crate) fn as_definite(&self) -> Option<(&Stop, Remedy)> {
+    /// The error, if an operator must act.
+    pub(crate) fn as_definite(&self) -> Option<&Stop> {
         match self {
-            Self::Definite(stop) if !stop.kind.is_loss_of_stream() => Some((stop, Remedy::Other)),
-            Self::RefusedLogin(stop) | Self::BlockedSchema(stop, _) => Some((stop, Remedy::Other)),
-            Self::Definite(stop) | Self::StreamLost(stop) => Some((stop, Remedy::RecreateStream)),
+            Self::Definite(stop) | Self::BlockedSchema(stop, _) => Some(stop),
             Self::Transient(..)
             | Self::UnsendableMessage(_)
             | Self::SlowLink(_)
@@ -99,9 +93,7 @@ impl From<ProducerFailure> for Stop {
             | ProducerFailure::UnsendableMessage(stop)
             | ProducerFailure::SlowLink(stop)
             | ProducerFailure::BlockedSchema(stop, _)
-            | ProducerFailure::Definite(stop)
-            | ProducerFailure::RefusedLogin(stop)
-            | ProducerFailure::StreamLost(stop) => stop,
+            | ProducerFailure::Definite(stop) => stop,
             ProducerFailure::UncertainMessages | ProducerFailure::Shutdown => {
                 Stop::new(StopKind::Internal, "interrupted")
             }
@@ -109,19 +101,10 @@ impl From<ProducerFailure> for Stop {
     }
 }
 
-impl From<ProducerFailure> for LaneStop {
-    fn from(failure: ProducerFailure) -> LaneStop {
-        let remedy = failure
-            .as_definite()
-            .map_or(Remedy::Other, |(_, remedy)| remedy);
-        LaneStop::with_remedy(failure.into(), remedy)
-    }
-}
-
 impl From<Undecodable> for ProducerFailure {
     fn from(error: Undecodable) -> ProducerFailure {
         match error {
-            Undecodable::LeftOut { .. } => ProducerFailure::StreamLost(error.into()),
+            Undecodable::LeftOut { .. } => Stop::from(error).with_remedy(Remedy::RecreateStream).into(),
             _ => ProducerFailure::Definite(error.into()),
         }
     }
@@ -139,7 +122,7 @@ impl From<Error> for ProducerFailure {
         if error.is_transient() {
             ProducerFailure::Transient(RetryCause::Publisher, stop)
         } else if is_in_wal && error.hint().is_none() {
-            ProducerFailure::StreamLost(stop)
+stop.with_remedy(Remedy::RecreateStream).into()
         } else {
             ProducerFailure::Definite(stop)
         }
@@ -175,11 +158,7 @@ pub(crate) fn with_words(stop: Stop, error: &Error) -> Stop {
 
 impl From<walbraid_kafka::Error> for ProducerFailure {
     fn from(error: walbraid_kafka::Error) -> ProducerFailure {
-        if error.code == Some(ErrorCode::UnreadableBatch) {
-            ProducerFailure::StreamLost(error.stop)
-        } else if !error.is_temporary && error.code == Some(ErrorCode::RefusedLogin) {
-            ProducerFailure::RefusedLogin(error.stop)
-        } else if !error.is_temporary {
+        if !error.is_temporary {
             ProducerFailure::Definite(error.stop)
         } else if is_from_registry(&error.stop) {
             ProducerFailure::Transient(RetryCause::Registry, error.stop)
@@ -192,11 +171,6 @@ impl From<walbraid_kafka::Error> for ProducerFailure {
 /// Makes a refused Kafka or registry login transient.
 pub(crate) fn retrying_login(failure: ProducerFailure) -> ProducerFailure {
     match failure {
-        ProducerFailure::RefusedLogin(stop) if is_from_registry(&stop) => {
-            ProducerFailure::Transient(RetryCause::Registry, stop)
-        }
-        ProducerFailure::RefusedLogin(stop) => ProducerFailure::Transient(RetryCause::Kafka, stop),
-        // The error may have passed through a released function, which returns only its stop.
         ProducerFailure::Definite(stop) => {
             walbraid_kafka::Error::from(stop).retrying_login().into()
         }
@@ -312,7 +286,7 @@ mod tests {
             (own(StopKind::Timeline, "Start over."), Some(RecreateStream)),
             (own(StopKind::Publication, hints::BEGIN_ANEW), Some(Other)),
         ] {
-            let remedy = failure.as_definite().map(|(_, remedy)| remedy);
+            let remedy = failure.as_definite().map(|stop| stop.facts.remedy);
             assert_eq!(remedy, expected, "{failure:?}");
         }
     }

@@ -13,32 +13,30 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod admin;
+pub mod command;
 pub mod claim;
 pub mod config;
-mod error;
-pub mod finding;
+pub mod error;
 pub mod hints;
 pub mod log;
-mod metrics;
-mod pipeline;
-mod retry;
-mod snapshot;
+pub mod metrics;
+pub mod pipeline;
+pub mod retry;
+pub mod table_sync;
 pub mod source;
-mod stream;
-mod writer;
+pub mod stream;
+pub mod writer;
 
-pub use admin::check::identity_findings;
-pub use admin::inspect;
-pub use admin::join;
-pub use admin::setup::{
+pub use command::check::identity_findings;
+pub use command::inspect;
+pub use command::join;
+pub use command::setup::{
     drop_subjects, first_heartbeat, first_heartbeat_with_options, log_start, reach_registry,
     register_envelope,
 };
 pub use config::{Config, Options};
-pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options, run_with_readiness};
-pub use snapshot::describe_tables;
+pub use table_sync::describe_tables;
 pub use source::ddl::audit::{complete_shadow, read_catalog_version};
 pub use source::ddl::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, PRODUCER_APPLICATION_NAME, REMOVE_CAPTURE,

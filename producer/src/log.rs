@@ -1,23 +1,23 @@
 //! Reads and writes the topic, and registers schemas.
 
-pub(crate) mod backlog;
-pub(crate) mod claim_copy;
-pub(crate) mod distance;
-pub(crate) mod earlier_copies;
-pub(crate) mod earlier_ids;
-mod flight;
+pub mod backlog;
+pub mod claim_copy;
+pub mod distance;
+pub mod earlier_copies;
+pub mod earlier_ids;
+pub mod flight;
 pub mod growth;
-pub(crate) mod last_claim;
-pub(crate) mod notice;
-mod owner;
+pub mod last_claim;
+pub mod notice;
+pub mod owner;
 pub mod properties;
-pub(crate) mod publish;
+pub mod publish;
 pub mod reader;
-pub(crate) mod record;
-pub(crate) mod registry;
-pub(crate) mod request;
+pub mod record;
+pub mod registry;
+pub mod request;
 pub mod survey;
-pub(crate) mod tail;
+pub mod tail;
 pub mod topic;
 pub mod unapplied;
 pub mod unread;

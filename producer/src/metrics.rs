@@ -8,7 +8,7 @@ pub(crate) mod lag;
 pub(crate) mod lanes;
 pub(crate) mod latency;
 pub(crate) mod sequences;
-mod snapshot;
+mod table_sync;
 
 use std::sync::atomic::AtomicU64;
 
@@ -107,7 +107,7 @@ metric_set! {
         pub(crate) lag: lag::LagMetrics;
         pub(crate) failover_at_risk: LsnGauge => "failover_at_risk",
             "1 while the stream would not survive a failover of the publisher";
-        pub(crate) snapshot: snapshot::SnapshotMetrics;
+        pub(crate) snapshot: table_sync::SnapshotMetrics;
         pub(crate) catch_up: catch_up::CatchUpMetrics;
         pub(crate) ddl: ddl::DdlMetrics;
         pub(crate) sequences: sequences::SequenceMetrics;

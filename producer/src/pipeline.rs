@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
-use walbraid_schemas::backoff::Attempts;
+use walbraid_schemas::process::backoff::Attempts;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::claim::plan::ClaimPlan;
@@ -33,7 +33,7 @@ use crate::log::growth;
 use crate::log::topic::Topic;
 use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::retry::{self, RetryLog};
-use crate::snapshot::TableCopier;
+use crate::table_sync::TableCopier;
 use crate::source::failover::monitor::watch_protection;
 use crate::source::slot_reader::CatchUpPolicy;
 use crate::source::two_phase::{SettledClaim, TwoPhaseDecoding};
@@ -188,9 +188,7 @@ impl Producer {
                 }
                 Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
                 Err(
-                    ProducerFailure::Definite(stop)
-                    | ProducerFailure::RefusedLogin(stop)
-                    | ProducerFailure::StreamLost(stop),
+                    ProducerFailure::Definite(stop),
                 ) => {
                     return Err(stop);
                 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::Stop;
-use walbraid_schemas::backoff::Attempts;
+use walbraid_schemas::process::backoff::Attempts;
 
 use crate::error::ProducerFailure;
 use crate::metrics::ProducerMetrics;

@@ -19,9 +19,9 @@ pub use self::access::{
 pub use self::coverage::{PublicationCoverage, PublicationMove};
 use crate::envelope::{Change, LinkKind, Part};
 use crate::inventory::TableName;
-use crate::notice::{Stop, StopKind};
+use crate::error::{Stop, StopKind};
 use crate::schema_map::OnPublisher;
-pub use crate::sql_names::CAPTURE_SCHEMA;
+pub use crate::sql::object_name::CAPTURE_SCHEMA;
 
 /// The prefix of the logical message.
 pub const PREFIX: &str = "walbraid.ddl";

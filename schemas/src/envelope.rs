@@ -11,6 +11,12 @@
 //! Invariants: decoding consumes every byte or rejects the record. It copies no rows; they share
 //! the payload's allocation. PostgreSQL's unsigned numbers (LSN, xid) are Avro `long`s.
 
+pub mod sequences;
+pub mod schema_copy;
+pub mod fragments;
+pub mod change_lsns;
+pub mod headers;
+pub mod lanes;
 mod change_datum;
 mod codec;
 mod reader;
@@ -26,10 +32,10 @@ pub use codec::{
 };
 pub use version::{Version, decode};
 
-pub use crate::datum::DecodeError;
+pub use crate::avro::datum::DecodeError;
 use crate::incarnation::Incarnation;
 use crate::lsn::Lsn;
-use crate::notice::Notice;
+use crate::error::Notice;
 
 /// `claim_offset` of a record that was written under no claim (setup's first heartbeat), and of
 /// a claim itself, whose own offset is not known when it is written.
@@ -165,7 +171,7 @@ pub struct Origin {
 pub struct TableRef {
     /// The registry's id. It is negative if the schema is only in the topic.
     pub schema_id: i32,
-    /// [`crate::fingerprint::of`] the schema's text: a registry that lost its data gives ids out
+    /// [`crate::avro::fingerprint::of`] the schema's text: a registry that lost its data gives ids out
     /// again.
     pub fingerprint: i64,
 }

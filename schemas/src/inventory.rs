@@ -6,6 +6,7 @@
 //! starts with a whole inventory, so the producer stores nothing and a missed one loses nothing
 //! lasting. Later ones are usually written as an [`InventoryDelta`].
 
+pub mod mark_cause;
 mod chunk;
 mod column;
 mod delta;
@@ -21,7 +22,7 @@ pub use difference::{Difference, Remedy, differences};
 pub use trail::TableTrail;
 
 use crate::schema_map::StreamNames;
-pub use crate::sql_names::TableName;
+pub use crate::sql::object_name::TableName;
 
 /// A subquery: the rows of `pg_publication_tables` for the publications in `$1`, with the table's
 /// OID as `relid`, and as `target` the OID of the table under whose name pgoutput sends it.

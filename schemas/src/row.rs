@@ -8,12 +8,14 @@
 //! just a branch number and a primitive, and this is the innermost loop of both processes. The
 //! reader copies nothing. It either consumes every byte or returns an error that names the column.
 
+pub(crate) mod value;
+
 use bytes::BufMut;
 
 use crate::table::{Carrier, Column, Table};
 use crate::text::{self, TextError};
-pub use crate::value::Value;
-use crate::varint;
+pub use crate::row::value::Value;
+use crate::avro::varint;
 
 pub(crate) const NULL_BRANCH: i64 = 0;
 pub(crate) const VALUE_BRANCH: i64 = 1;

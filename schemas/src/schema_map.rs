@@ -14,8 +14,8 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use self::stream_names::StreamNames;
-use crate::notice::{Stop, StopKind};
-use crate::sql_names::{CAPTURE_SCHEMA, TableName};
+use crate::error::{Stop, StopKind};
+use crate::sql::object_name::{CAPTURE_SCHEMA, TableName};
 
 /// The longest name that PostgreSQL keeps whole.
 const NAME_BYTES_MAX: usize = 63;

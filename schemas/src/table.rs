@@ -2,7 +2,7 @@
 //!
 //! This module defines [`Table`] and its conversion to and from Avro ([`Table::to_avro`] and
 //! [`Table::from_avro`], in `avro`). Each table's schema is registered under its own subject
-//! ([`crate::names`]), and a changed definition is a new version of that subject.
+//! ([`crate::avro::names`]), and a changed definition is a new version of that subject.
 //!
 //! Invariants: `to_avro` is canonical, so the same table always gives the same bytes, and
 //! `from_avro` restores the table exactly. The schema, not a consumer's catalog, records each

@@ -19,7 +19,7 @@ use std::str::FromStr;
 
 use bytes::BufMut;
 
-use crate::value::Value;
+use crate::row::value::Value;
 
 /// The text is not what PostgreSQL writes for this type. Holds no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

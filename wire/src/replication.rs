@@ -9,7 +9,7 @@ mod receiver;
 mod status;
 
 use walbraid_schemas::Lsn;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::error::Error;
 use crate::protocol::message::BackendMessage;

@@ -6,7 +6,7 @@
 
 pub(crate) mod access;
 mod backlog;
-mod copies;
+mod table_sync;
 pub(crate) mod ddl;
 mod delay;
 mod differences;
@@ -27,7 +27,7 @@ use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_schemas::StopKind;
-use walbraid_schemas::finding::{CheckId, Finding, Standing};
+use walbraid_schemas::error::finding::{CheckId, Finding, Standing};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema_maps;
@@ -37,7 +37,7 @@ use crate::schema::ddl::pending::PendingProbe;
 use crate::servers::publisher::relations::gaps::{self, RowGap};
 use crate::servers::startup::{refusal, resume, same_database};
 use crate::servers::subscriber::{self, SetUp};
-use crate::servers::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
+use crate::servers::subscriber::{conflicts, fan_out, locale, location, marks, tables};
 use crate::servers::{extensions, session, stream_slot};
 use crate::stream::export::correct_slot_hint;
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
@@ -189,7 +189,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     if has_kafka && config.sides.subscriber {
         findings.push(access::group(config).await);
     }
-    copies::check(config, set_up, has_kafka, findings).await;
+    table_sync::check(config, set_up, has_kafka, findings).await;
     let tables = Box::pin(export::check(config, has_kafka, findings)).await;
     if has_kafka {
         let of_topics = Box::pin(access::check_topics(config, set_up, &tables)).await;
@@ -284,7 +284,7 @@ async fn subscriber(
     };
     if set_up == SetUp::Yes {
         *probe = Some(differences::start_probe(config, &session).await);
-        findings.extend(out_of_sync::findings(config, &session).await);
+        findings.extend(marks::findings(config, &session).await);
         // Other checks report a schema that cannot be read.
         findings.extend(trust::check_schema(&session).await.ok().flatten());
         if let Ok(Some(stop)) = location::find_copy(&session, &config.stream).await {
@@ -357,7 +357,7 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
 async fn standing(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: slot in the log";
     let producer = fan_out::producer_config(config).await;
-    match slot_position::look_with_options(&producer, &resume::producer_options(config)).await {
+    match slot_position::look(&producer, &resume::producer_options(config)).await {
         Ok(stop) => Finding::of(SUBJECT, stop),
         Err(cause) => unchecked(SUBJECT, &cause),
     }

@@ -6,8 +6,9 @@ mod export;
 
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, StopKind, quote};
-use walbraid_subscriber::out_of_sync;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
+use walbraid_subscriber::marks;
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 
@@ -17,7 +18,7 @@ use crate::operator::options::{ResyncArgs, SqlServer};
 use crate::operator::{Operator, confirm};
 use crate::schema::row_loss::RowLoss;
 use crate::schema::writers::{self, SharedTable};
-use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::published::{explain_publisher_name, locate_tables};
 use crate::servers::publisher::capture::{self, CAPTURE_NAME};
 use crate::servers::session::{self, Session};
@@ -118,7 +119,7 @@ pub async fn request_copies(
     if is_whole {
         repair_capture(config, operator).await?;
     }
-    if !out_of_sync::is_available(&subscriber).await? {
+    if !marks::is_available(&subscriber).await? {
         let upgraded = schema::install(&subscriber).await;
         upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
     }
@@ -277,7 +278,7 @@ async fn tables(
         copy_targets::require_readable(&publisher, &locate_tables(config, &tables)).await?;
         return Ok(tables);
     }
-    let Some(known) = out_of_sync::published_tables(subscriber, &config.stream).await? else {
+    let Some(known) = marks::published_tables(subscriber, &config.stream).await? else {
         let message = "the subscriber does not know the published tables yet";
         return Err(Stop::new(StopKind::Usage, message)
             .hint("Set \"publisher.url\", or run the producer and the consumer first."));

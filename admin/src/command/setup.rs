@@ -35,7 +35,7 @@
 mod before;
 mod clocks;
 mod clone;
-mod copy;
+mod table_sync;
 mod create_schema;
 mod ddl;
 mod export;
@@ -55,7 +55,7 @@ use walbraid_producer::claim::slot_position;
 use walbraid_producer::hints::BEGIN_ANEW;
 use walbraid_producer::log::{growth, topic};
 use walbraid_producer::source::{facts, publication};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, Installed};
@@ -70,13 +70,12 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::{SchemaExtent, SetupArgs};
 use crate::operator::signals::Interrupts;
-use crate::servers::copies::copied;
+use crate::servers::table_sync::copied;
 use crate::servers::extensions::{self, jobs};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::resume;
 use crate::servers::stream_slot;
-use crate::servers::subscriber::{conflicts, fan_out, out_of_sync, statistics};
-use crate::servers::subscriber::{has_foreign_schema, refuse_foreign_schema};
+use crate::servers::subscriber::{conflicts, fan_out, marks, statistics, has_foreign_schema, refuse_foreign_schema};
 use crate::stream::export::refuse_sealed_export;
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand};
 use crate::text::append_sentence;
@@ -379,7 +378,7 @@ impl SetupRun<'_> {
     async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         self.create_topics(&stream, made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
-        let inventory = out_of_sync::inventory(self.config).await?;
+        let inventory = marks::inventory(self.config).await?;
         let (start_lsn, interrupts) = self.slot(&stream.slot, made).await?;
         stream.start_lsn = start_lsn;
         let finishing = self.finish(stream, inventory, made);
@@ -408,7 +407,7 @@ impl SetupRun<'_> {
         if self.copy.is_some() {
             walbraid_subscriber::conflicts::mark_copied(self.subscriber, &stream.name).await?;
         }
-        walbraid_subscriber::out_of_sync::set_baseline(self.subscriber, &stream.name, inventory)
+        walbraid_subscriber::marks::set_baseline(self.subscriber, &stream.name, inventory)
             .await?;
         if self.is_reversal {
             // The registry must not refuse the first record, when the cutover cannot go back.
@@ -448,7 +447,7 @@ impl SetupRun<'_> {
             }
             // A producer may have read from it since: then the log says where it began.
             (Some(start), None) => (start, None),
-            (Some(_), Some(_)) => return Err(copy::too_late(name, false)),
+            (Some(_), Some(_)) => return Err(table_sync::too_late(name, false)),
         };
         made.note_slot(found.is_none(), adopts, name, start);
         Ok((start, interrupts))
@@ -499,7 +498,7 @@ impl SetupRun<'_> {
         if producer.stream == self.config.stream {
             producer.stream = Box::pin(self.find_producer_stream()).await?;
         }
-        if let Some(stop) = slot_position::look_with_options(&producer, &options).await? {
+        if let Some(stop) = slot_position::look(&producer, &options).await? {
             return Err(stop);
         }
         Box::pin(self.follow_topic(stream, is_new, made)).await?;

@@ -8,14 +8,14 @@
 //! This module reads the servers. `lane` and `verdict` judge the answers, and `report`
 //! holds the result.
 
-pub mod copies;
+pub mod table_sync;
 mod departure;
 mod drift;
 pub mod export;
 pub mod failover;
 pub mod health;
 pub mod lane;
-pub mod out_of_sync;
+pub mod marks;
 mod prepared;
 pub mod report;
 pub mod retention;
@@ -31,9 +31,9 @@ use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::config::LaneOrder;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
@@ -45,7 +45,7 @@ use crate::config::Config;
 use crate::schema::ddl::reports;
 use crate::schema::ddl::running::RunningSchemaChange;
 use crate::schema::drift::is_watched;
-use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::extensions::jobs::JobTable;
 use crate::servers::publisher::coverage::EmptyPublications;
 use crate::servers::publisher::relations::gaps::RowGap;
@@ -395,7 +395,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
     }
     let prepared = status::prepared(&session, &stream.name, 0).await?;
-    let marks = walbraid_subscriber::out_of_sync::read(&session, &stream.name).await?;
+    let marks = walbraid_subscriber::marks::read(&session, &stream.name).await?;
     let (mut drift_failure, mut schema_notes) = (None, Vec::new());
     if is_watched(config) {
         drift_failure = DdlReport::read_drift_failure(&session, &stream.name).await?;

@@ -29,7 +29,7 @@ mod unapplied;
 mod way_back;
 
 use walbraid_consumer::table_sync;
-use walbraid_kafka::snapshot::{Roster, SideTopics, TopicRemoval};
+use walbraid_kafka::table_sync::{Roster, SideTopics, TopicRemoval};
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;

@@ -32,7 +32,7 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout_at};
 use walbraid_consumer::table_sync::{self, OtherWriters};
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::out_of_sync::MarkSnapshot;
+use walbraid_subscriber::marks::MarkSnapshot;
 use walbraid_subscriber::store::scrubs;
 use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 

@@ -4,7 +4,7 @@
 //! `subscriber` and `export` do the waiting. This module reports their progress.
 
 mod backlog_meter;
-mod copies;
+mod table_sync;
 pub mod export;
 mod progress_meter;
 mod subscriber;
@@ -99,10 +99,9 @@ fn because(message: String, reason: Reason) -> Stop {
         .filter(|part| !part.is_empty())
         .collect();
     Stop {
-        kind: StopKind::PipelineStopped,
-        message,
         detail: (!parts.is_empty()).then(|| parts.join("\n")),
         hint: reason.hint,
+..Stop::new(StopKind::PipelineStopped, message)
     }
 }
 

@@ -13,7 +13,7 @@ mod registry;
 mod replication;
 mod routing;
 mod schema_map;
-mod snapshot;
+mod table_sync;
 mod standby;
 
 use std::collections::BTreeMap;
@@ -105,7 +105,7 @@ pub(crate) fn validate(
     let (limits, intervals) = (check.limits(), check.intervals());
     let apply = check.apply();
     let mut consumer_options = check.consumer_options();
-    consumer_options.snapshot = snapshot::settings(&mut check);
+    consumer_options.snapshot = table_sync::settings(&mut check);
     replication::read_modes(&mut check, &mut consumer_options);
     consumer_options.schema_map = schema_map::read_map(&mut check, &consumer_options);
     let keyless_tables = replication::read_keyless_tables(&mut check);
@@ -156,7 +156,7 @@ pub(crate) fn validate(
             intervals,
         },
         stream,
-        has_first_copy: snapshot::has_first_copy(&mut check),
+        has_first_copy: table_sync::has_first_copy(&mut check),
         scrub_percent: check.number("consumer.scrub_percent"),
         given: ConfigDraft::of(&check.entries),
         sides: check.sides,

@@ -2,7 +2,7 @@
 //!
 //! The publisher's description is translated where it is read, so all names are the subscriber's.
 
-mod copies;
+mod table_sync;
 mod executor;
 mod other_streams;
 mod owners;
@@ -49,7 +49,7 @@ pub use self::translation::UntranslatedObject;
 pub(crate) use self::translation::read_translator;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::scope::PublishedScope;
 use crate::servers::session::{self, OrStop, Session};
 

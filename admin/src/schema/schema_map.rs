@@ -9,10 +9,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::find_mapped_reference;
 use walbraid_subscriber::database::extensions;
 use walbraid_subscriber::inspect::{OBJECT_REFERENCE_HINT, Published};
@@ -21,7 +22,7 @@ use walbraid_subscriber::store::schema_maps::{self, SchemaClaim};
 use self::helper_schemas::HelperSchema;
 use crate::config::Config;
 use crate::config::nearest::nearest;
-use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::published::read_applied;
 use crate::servers::session::{self, OrStop, Session};
 

@@ -13,7 +13,7 @@ use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
 use crate::schema::schema_diff::read_tables;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::published::read_applied;
 use crate::servers::session::Session;
 

@@ -6,7 +6,7 @@ pub(crate) mod jobs;
 pub(crate) mod unsupported;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use self::jobs::JobTable;
 use crate::servers::session::Session;

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::inspect::{Published, PublishedOutline};
-use walbraid_subscriber::out_of_sync::written_tables;
+use walbraid_subscriber::marks::written_tables;
 use walbraid_subscriber::store::{schema_maps, streams};
 
 use crate::config::Config;

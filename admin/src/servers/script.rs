@@ -4,7 +4,7 @@ pub(crate) mod locks;
 
 use tokio_postgres::error::SqlState;
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use crate::servers::session::{OrStop, Session};
 

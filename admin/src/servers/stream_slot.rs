@@ -11,7 +11,7 @@ use walbraid_producer::config::Publisher;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::{slot, standby_server};
 use walbraid_producer::{FailoverProtection, inspect};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;

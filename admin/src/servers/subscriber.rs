@@ -5,14 +5,14 @@ pub(crate) mod delay;
 pub(crate) mod fan_out;
 pub(crate) mod locale;
 pub(crate) mod location;
-pub mod out_of_sync;
+pub mod marks;
 pub(crate) mod progress;
 pub mod scrub;
 pub(crate) mod statistics;
 pub mod tables;
 pub(crate) mod unknown_stream;
 
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
 use walbraid_subscriber::inspect::server;

@@ -17,7 +17,7 @@ pub(crate) mod step;
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 pub(crate) use self::closure::{GateState, query_closure, read_closure};

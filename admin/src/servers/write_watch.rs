@@ -14,13 +14,13 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{Oid, PgLsn};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::database::extensions::omit_scheduler_tables;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::write_watches::{self, WatchRecord};
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session::{self, OrStop, Session};
 
 const APPLICATION: &str = "walbraid write watch";
@@ -187,7 +187,7 @@ async fn replace_slot(config: &Config, session: &Session) -> Result<(), Stop> {
 
 /// Needs the publisher only if the subscriber has no list.
 async fn list_published(config: &Config, session: &Session) -> Result<BTreeSet<TableName>, Stop> {
-    if let Some(tables) = out_of_sync::published_tables(session, &config.stream).await? {
+    if let Some(tables) = marks::published_tables(session, &config.stream).await? {
         let tables = omit_scheduler_tables(session, tables).await;
         return Ok(BTreeSet::from_iter(tables.or_stop("subscriber")?));
     }
@@ -231,7 +231,7 @@ pub(crate) async fn mark_tables(
 ) -> Result<(), Stop> {
     for table in tables {
         let mark = Mark::with_cause(table.clone(), MarkCause::LateWrites, reason);
-        out_of_sync::insert(session, &config.stream, &mark).await?;
+        marks::insert(session, &config.stream, &mark).await?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 use crate::text::{append_sentence, printable};
 
 const REPAIR_HINT: &str = "The repair is under way. \"walbraid wait\" returns when it has ended.";
@@ -58,7 +58,7 @@ pub(crate) async fn list_tables(
     config: &Config,
     export: &ExportConfig,
 ) -> Result<Vec<TableName>, Stop> {
-    let inventory = out_of_sync::publisher_inventory(config).await?;
+    let inventory = marks::publisher_inventory(config).await?;
     let published = inventory
         .publisher_names()
         .members

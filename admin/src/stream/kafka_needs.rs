@@ -19,7 +19,7 @@ use walbraid_producer::log::topic::specify_main_topic;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::fan_out;
 
 /// Stands for a routing value in the name of an outbox topic.

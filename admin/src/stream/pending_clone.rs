@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session::Session;
 use crate::servers::startup::same_database;
 use crate::servers::subscriber::fan_out;

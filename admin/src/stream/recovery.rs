@@ -28,10 +28,10 @@ use crate::text::append_sentence;
 
 pub(crate) use self::diagnosis::diagnose;
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session::{self, Session};
 use crate::servers::stream_slot;
-use crate::servers::subscriber::{fan_out, out_of_sync};
+use crate::servers::subscriber::{fan_out, marks};
 
 const APPLICATION: &str = "walbraid resync";
 /// A failing producer can append a notice to the topic just after it was emptied.
@@ -174,7 +174,7 @@ impl RestartPoint {
             ..old.clone()
         };
         // Read after the start is fixed, so that each table is either copied or reported as new.
-        let inventory = out_of_sync::inventory(config).await?;
+        let inventory = marks::inventory(config).await?;
         let mut tables = if let Some(schema) = schema {
             schema.tables.clone()
         } else {
@@ -190,7 +190,7 @@ impl RestartPoint {
             for statement in schema.map_or(&[][..], |schema| &schema.deferred) {
                 table_sync::defer(subscriber, &new.name, None, statement).await?;
             }
-            walbraid_subscriber::out_of_sync::set_baseline(subscriber, &new.name, inventory)
+            walbraid_subscriber::marks::set_baseline(subscriber, &new.name, inventory)
                 .await?;
             table_sync::request(subscriber, &new.name, &tables, Reason::Resync).await?;
             for (table, writer) in shared {

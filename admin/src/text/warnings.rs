@@ -1,7 +1,7 @@
 //! Turns errors into warnings.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 /// A warning in the words of an error.
 pub(crate) fn warn_of(subject: &str, stop: Stop) -> Finding {

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use walbraid_schemas::ddl::{
     AccessChange, AccessRules, ChangeSubject, ObjectPart, PublicationMove, RuleChange,
 };
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
 
 pub(super) use self::holder::DEFAULT_PRIVILEGES;
@@ -236,7 +236,7 @@ impl<'a> AccessPlanner<'a> {
         Stop::new(StopKind::SubscriberShape, message)
             .detail("The role could then not write the table's rows.")
             .hint(format!(
-                "On the subscriber, run `ALTER ROLE {role} BYPASSRLS`, and restart the consumer."
+                "On the subscriber, run `ALTER ROLE {role} BYPASSRLS`."
             ))
     }
 

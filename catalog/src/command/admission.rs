@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription};
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::{CommandPlan, CommandPlanner, is_own_schema, label_subject};
@@ -72,7 +72,7 @@ impl CommandPlanner<'_> {
                 .detail(detail)
                 .hint(
                     "Make the change on the subscriber yourself, or add the owner to \
-                     \"ddl.trusted_roles\". Then restart the consumer.",
+                     \"ddl.trusted_roles\".",
                 ));
         }
         plan.report(id, reason);
@@ -127,8 +127,7 @@ fn refuse_untranslated(
     doubt: &TranslationDoubt,
 ) -> Stop {
     let message = format!("{} is not replicated, because {doubt}", object.id);
-    let hint = "Make the change on the subscriber yourself, with the right schema for each name. \
-                Then restart the consumer.";
+    let hint = "Make the change on the subscriber yourself, with the right schema for each name.";
     let mut stop = Stop::new(StopKind::SubscriberShape, message).hint(hint);
     stop.detail = show_definition(subject, object)
         .map(|sql| format!("Apart from that schema, it is defined as: {sql};"));
@@ -168,6 +167,6 @@ fn occupied(subject: &ChangeSubject, state: &str) -> Stop {
         false => "",
     };
     Stop::new(StopKind::SubscriberShape, message).hint(format!(
-        "Rename or drop the subscriber's own, and restart the consumer.{exclusion}"
+        "Rename or drop the subscriber's own.{exclusion}"
     ))
 }

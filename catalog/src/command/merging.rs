@@ -16,8 +16,7 @@ const DIFFERENCE_HINT: &str = "If the tables are unrelated, list this one in \
     repair the table. See `walbraid help shared-tables`.";
 
 const TRUST_HINT: &str = "If that role may grant access to the other stream's rows, add it to \
-    \"ddl.trusted_roles\". Otherwise list the table in \"consumer.exclude_tables\". Then restart \
-    the consumer.";
+    \"ddl.trusted_roles\". Otherwise list the table in \"consumer.exclude_tables\".";
 
 impl CommandPlanner<'_> {
     /// Whether `old` is a merged table or its sequence, and stands for `new` without any change.

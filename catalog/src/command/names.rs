@@ -1,7 +1,7 @@
 //! The drops and renames of a command. They need no description of the subscriber.
 
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDrop, ObjectRename, PublicationMove};
-use walbraid_schemas::quote::{identifier, literal, qualified};
+use walbraid_schemas::sql::quote::{identifier, literal, qualified};
 
 use super::{CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, reference};
 

@@ -7,7 +7,7 @@ use walbraid_schemas::ddl::{
     ChangeSubject, DescriptionReason, ObjectAddress, ObjectDescription, PublicationMove,
 };
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 
 use super::{
     CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, split_identifier, whole_id,

@@ -5,7 +5,7 @@
 //! object anyway. If it lacks a privilege, the apply role runs the statement.
 
 use walbraid_schemas::ddl::ChangeSubject;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 
 use super::{CommandPlanner, CommandStep};
 use crate::object::{CatalogObject, ObjectKind};

@@ -5,7 +5,7 @@
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::ddl::DescriptionReason;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, whole_id};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};

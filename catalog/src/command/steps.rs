@@ -34,8 +34,7 @@ impl CommandPlanner<'_> {
         let migration = MigrationPlan::new(&source, &target, true);
         if let Some((object, _)) = migration.left.first() {
             let message = format!("cannot change {object} as the publisher did");
-            let hint = "Run `walbraid schema diff`, change it on the subscriber yourself, and \
-                        restart the consumer.";
+            let hint = "Run `walbraid schema diff`, and change it on the subscriber yourself.";
             return Err(Stop::new(StopKind::SubscriberShape, message).hint(hint));
         }
         for step in migration.steps {

@@ -5,7 +5,7 @@ mod links;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::StepAction::{self, Create};
 use super::existing_rows::{fill_column, only_widens};

@@ -1,6 +1,6 @@
 //! The SQL that creates, drops or alters one object.
 
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::grants::{self, REVOKED_FROM_OWNER};
 use super::{StepAction, properties};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -4,7 +4,7 @@
 //! in schema `a`. Outside queries there are no aliases. In a query, the neighboring tokens decide.
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::{identifier, readable};
+use walbraid_schemas::sql::quote::{identifier, readable};
 use walbraid_schemas::schema_map::SchemaMap;
 
 use super::TranslationDoubt;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, from_value, json};
 use walbraid_schemas::ddl::SchemaChange;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use super::*;
 use crate::{CatalogSchema, CommandPlanner, MigrationPlan, SubscriberRules};

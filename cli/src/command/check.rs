@@ -8,11 +8,11 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use walbraid_admin::command::check;
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::copies::copy_targets;
+use walbraid_admin::servers::table_sync::copy_targets;
 use walbraid_admin::servers::subscriber::SetUp;
 use walbraid_admin::text::count_of;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::{CheckId, Finding, Standing};
+use walbraid_schemas::error::finding::{CheckId, Finding, Standing};
 
 use crate::args::CheckArgs;
 use crate::report::finding;

@@ -4,11 +4,11 @@
 
 use walbraid_admin::config::Config;
 use walbraid_admin::operator::confirm;
-use walbraid_admin::servers::copies::copy_targets::list;
+use walbraid_admin::servers::table_sync::copy_targets::list;
 use walbraid_admin::stream::export::{require_export, require_state};
 use walbraid_export::{ExportConfig, ExportRequest, ExportStatus, send_requests};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::ExportArgs;

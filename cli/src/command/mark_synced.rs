@@ -5,7 +5,7 @@ use walbraid_admin::servers::published::explain_publisher_name;
 use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::queries;
 use walbraid_subscriber::store::scrubs::tables::{DifferenceCounts, restart_table};
 
@@ -18,7 +18,7 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
     let stream = lifecycle::require_stream(config, &subscriber, StreamCommand::Inspect)
         .await?
         .name;
-    let mut marks = out_of_sync::read(&subscriber, &stream).await?;
+    let mut marks = marks::read(&subscriber, &stream).await?;
     let name = |mark: &Mark| mark.table.to_string();
     let marked: Vec<String> = marks.iter().map(name).collect();
     if let Some(table) = options.tables.iter().find(|table| !marked.contains(table)) {
@@ -37,7 +37,7 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
     }
     for mark in &marks {
         restart_table(&subscriber, &stream, &mark.table, DifferenceCounts::ALL).await?;
-        out_of_sync::clear(&subscriber, &stream, mark).await?;
+        marks::clear(&subscriber, &stream, mark).await?;
         line(format_args!("cleared {}: {}", mark.table, mark.reason));
     }
     Ok(())

@@ -9,11 +9,12 @@ use walbraid_admin::config::Config;
 use walbraid_admin::schema::ddl::pending::{PENDING_HINT, PendingProbe};
 use walbraid_admin::schema::ddl::reports;
 use walbraid_admin::schema::schema_diff::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, StepExecutor};
-use walbraid_admin::servers::copies::copy_progress::CopyProgress;
+use walbraid_admin::servers::table_sync::copy_progress::CopyProgress;
 use walbraid_admin::text::shell_word;
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::store::marks;
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};

@@ -9,7 +9,7 @@ use walbraid_admin::command::verify::verdict::VerifyTotals;
 use walbraid_admin::command::verify::{RequiredTables, compare_tables};
 use walbraid_admin::config::Config;
 use walbraid_admin::operator::options::diagnosis::VerifyArgs;
-use walbraid_admin::servers::copies::copy_targets;
+use walbraid_admin::servers::table_sync::copy_targets;
 use walbraid_admin::text::printable;
 use walbraid_schemas::{Stop, StopKind};
 

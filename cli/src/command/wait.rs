@@ -6,8 +6,8 @@ use tokio::time::Instant;
 use walbraid_admin::command::wait::export::ExportWait;
 use walbraid_admin::command::wait::{CopyOutcome, publisher_lsn, wait};
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::copies::copy_targets::count;
-use walbraid_admin::servers::subscriber::out_of_sync;
+use walbraid_admin::servers::table_sync::copy_targets::count;
+use walbraid_admin::servers::subscriber::marks;
 use walbraid_admin::text::count_of;
 use walbraid_schemas::{Lsn, Stop};
 
@@ -21,7 +21,7 @@ pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(),
     let mut lsn = options.lsn;
     if config.lone_export().is_none() {
         let (reached, copies) = wait(config, options.lsn, options.timeout, &Terminal).await?;
-        let marked = out_of_sync::warn(config, options.lsn.is_none()).await;
+        let marked = marks::warn(config, options.lsn.is_none()).await;
         print_for_scripts("flushed", reached);
         line(describe_success(reached, &copies, marked));
         lsn = Some(reached);

@@ -23,8 +23,7 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::log::unread::read_group_offsets;
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::fetch::Reader;
-use walbraid_reader::log::fetch::raw::{Batch, Record};
-use walbraid_reader::log::record::FetchedRecord;
+use walbraid_reader::log::record::{FetchedBatch, FetchedRecord};
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
 use super::board::grouped;
@@ -154,7 +153,7 @@ async fn within_timeout<T>(request: impl Future<Output = T>) -> Result<T, Stop> 
 }
 
 /// `None` for the offset of an earlier demo, whose records were deleted from a topic that stayed.
-async fn read_record(reader: &Reader, offset: i64) -> Result<Option<Record>, Stop> {
+async fn read_record(reader: &Reader, offset: i64) -> Result<Option<FetchedRecord>, Stop> {
     let missing = || {
         let message = format!("the committed Kafka offset {offset} is not in the topic");
         Stop::new(StopKind::Internal, message)
@@ -166,13 +165,13 @@ async fn read_record(reader: &Reader, offset: i64) -> Result<Option<Record>, Sto
     if offset >= end {
         return Err(missing());
     }
-    let mut fetch = reader.start(offset)?;
+    let mut fetch = reader.fetch(None, offset)?;
     let record = loop {
         match fetch.batches.recv().await {
-            Some(Batch::Records(records)) if !records.is_empty() => {
+            Some(FetchedBatch::Records(records)) if !records.is_empty() => {
                 break records.into_iter().next();
             }
-            Some(Batch::OutOfRange) | None => break None,
+            Some(FetchedBatch::OutOfRange) | None => break None,
             Some(_) => {}
         }
     };
@@ -181,9 +180,8 @@ async fn read_record(reader: &Reader, offset: i64) -> Result<Option<Record>, Sto
 }
 
 /// The end of the last transaction that is complete with this record.
-fn decode_lsn(record: Record) -> Result<Lsn, Stop> {
-    let decoded = FetchedRecord::from_store(record.payload).envelope;
-    let envelope = decoded.map_err(|error| {
+fn decode_lsn(record: FetchedRecord) -> Result<Lsn, Stop> {
+    let envelope = record.envelope.map_err(|error| {
         let message = format!("cannot decode record {}: {error}", record.offset);
         Stop::new(StopKind::Internal, message)
     })?;

@@ -9,7 +9,7 @@ use std::fmt::Write;
 use serde_json::{Value, json};
 use walbraid_admin::text::{printable, printable_sql};
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::{Finding, Standing, Statement};
+use walbraid_schemas::error::finding::{Finding, Standing, Statement};
 
 use super::hint::qualify_commands;
 

@@ -6,8 +6,8 @@ use std::time::UNIX_EPOCH;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use walbraid_admin::servers::subscriber::scrub::ScrubReport;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::marks::Mark;
 
 #[derive(Clone, Default)]
 pub(crate) struct ScrubMetrics {

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use walbraid_schemas::schema_copy::HEADER_PREFIX;
-use walbraid_schemas::{Table, fingerprint};
+use walbraid_schemas::envelope::schema_copy::HEADER_PREFIX;
+use walbraid_schemas::Table;
+use walbraid_schemas::avro::fingerprint;
 
 use crate::Release;
 use crate::restore::json_lines;

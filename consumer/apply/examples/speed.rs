@@ -154,14 +154,14 @@ fn engine(changes: &[Change], target: &Target) -> f64 {
         let position = Position::start(Incarnation::default(), START);
         let mut engine = Engine::new(Config::default(), position);
         let mut actions = Vec::new();
-        engine.step(0, Event::ReadFrom(Start::LogStart), &mut actions);
+        engine.handle(0, Event::ReadFrom(Start::LogStart), &mut actions);
         for record in opening() {
-            engine.step(0, Event::Record(Box::new(record)), &mut actions);
+            engine.handle(0, Event::Record(Box::new(record)), &mut actions);
         }
         let begin = cpu_ns();
         let mut running = Vec::new();
         for record in records {
-            engine.step(0, Event::Record(Box::new(record)), &mut actions);
+            engine.handle(0, Event::Record(Box::new(record)), &mut actions);
             let behind = engine.status().window_transactions > 500;
             settle(&mut engine, &mut actions, &mut running, behind);
         }
@@ -191,7 +191,7 @@ fn settle(engine: &mut Engine, actions: &mut Vec<Action>, running: &mut Vec<Even
         }
     }
     if commit && !running.is_empty() {
-        engine.step(0, running.remove(0), actions);
+        engine.handle(0, running.remove(0), actions);
     }
 }
 
@@ -226,6 +226,7 @@ fn opening() -> [Record; 2] {
         envelope,
         targets: Vec::new(),
         payload: Default::default(),
+        lane_info: None,
     })
 }
 
@@ -265,6 +266,7 @@ fn record(number: u64, changes: &[Change], target: &Target) -> Record {
         envelope,
         targets,
         payload: Default::default(),
+        lane_info: None,
     }
 }
 

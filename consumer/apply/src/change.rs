@@ -2,11 +2,11 @@
 
 pub mod batch;
 pub mod binding;
-pub(crate) mod copy_filter;
+pub mod copy_filter;
 pub mod failure;
-pub(crate) mod fold;
-pub(crate) mod json;
-pub(crate) mod key_effect;
-pub(crate) mod missing;
-pub(crate) mod referenced_key;
-pub(crate) mod truncate;
+pub mod fold;
+pub mod json;
+pub mod key_effect;
+pub mod missing;
+pub mod referenced_key;
+pub mod truncate;

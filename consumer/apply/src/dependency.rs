@@ -1,5 +1,5 @@
 //! Finds the dependencies between units.
 
 pub mod analyzer;
-pub(crate) mod dag;
+pub mod dag;
 pub mod footprint;

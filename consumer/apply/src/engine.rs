@@ -1,11 +1,11 @@
-//! The apply engine of a lane: a state machine that turns each [`Input`] into [`Output`]s.
+//! The apply engine of a lane: a state machine that turns each [`Event`] into [`Action`]s.
 //!
 //! The engine makes every decision about order: which transactions form a unit, which worker runs
 //! it, when it may commit, what a failure means, and which offset may be committed. It has no
 //! connection and no clock; `now_ms` can come from any monotonic clock. Start reading at
 //! `Engine::run_stages`, which `docs/development/apply.md` illustrates.
 //!
-//! **The caller's duties.** It executes the outputs of one [`Engine::handle`] in order, before the
+//! **The caller's duties.** It executes the actions of one [`Engine::handle`] in order, before the
 //! next call. After [`Action::SeekBack`] and [`Action::TakeOver`], it discards the records that it
 //! has fetched. A worker executes its orders in sequence. When a unit fails, the worker drops all
 //! later orders that were sent before the engine knew of the failure (see [`Action::Run`]), and the
@@ -26,7 +26,6 @@ mod coordinator;
 mod counters;
 mod dispatch;
 mod entry;
-mod entry_point;
 mod extent;
 mod failure;
 mod grouping;
@@ -38,15 +37,15 @@ mod pool_size;
 mod prepared;
 mod recorder;
 mod retries;
+mod settings;
 mod status;
 mod touches;
 
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::notice::{LaneStop, Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 pub use self::config::{Config, SPARE_MS};
 pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
-pub use self::entry_point::{Input, InputRecord, Output};
 pub use self::extent::Extent;
 pub use self::failure::failure_verdict;
 pub use self::lanes::{Activity, OTHER_SESSION};
@@ -114,10 +113,7 @@ pub struct Engine {
 
     // The state from which reports and alarms are produced.
     recorder: UnitRecorder,
-    located_stop: Option<LaneStop>,
     wake_at_ms: Option<u64>,
-    /// An allocation that [`Engine::handle`] reuses.
-    actions: Vec<Action>,
 }
 
 impl Engine {
@@ -140,9 +136,7 @@ impl Engine {
             intake: RecordIntake::default(),
             lanes: CrossLane::default(),
             recorder: UnitRecorder::default(),
-            located_stop: None,
             wake_at_ms: None,
-            actions: Vec::new(),
             config,
         }
     }
@@ -206,8 +200,19 @@ impl Engine {
         self.set_alarm(now_ms, actions);
     }
 
-    /// Takes one event and appends its actions. [`Engine::handle`] takes any [`Input`].
-    pub fn step(&mut self, now_ms: u64, event: Event, actions: &mut Vec<Action>) {
+    /// Takes one event and appends its actions, which the caller must execute in order.
+    pub fn handle(&mut self, now_ms: u64, mut event: Event, actions: &mut Vec<Action>) {
+        match event {
+            Event::Parked(_) if !self.is_applying() => return,
+            Event::Parked(record) => return self.buffer_parked(record, actions),
+            Event::Watermarks(watermarks) => return self.lanes.merge_watermarks(&watermarks),
+            Event::Withheld(commit_lsn) => {
+self.lanes.withheld_lsn = commit_lsn;
+return;
+}
+            Event::Record(ref mut record) => self.announce_record(record),
+            _ => {}
+        }
         if !self.is_applying() {
             return;
         }
@@ -227,6 +232,9 @@ impl Engine {
         }
         self.recorder
             .add_actions(actions.get(before..).unwrap_or_default());
+        if self.phase == EnginePhase::Remerging {
+            actions.push(Action::Remerge);
+        }
     }
 
     /// Continues after a takeover, from the subscriber's progress in `position`. The engine forgets
@@ -287,8 +295,8 @@ impl Engine {
             Event::Abandoned { worker, run, unit } => {
                 self.scheduler.finish_abandon(worker, run, unit);
             }
-            Event::Consumed { unit, .. } => self.coordinator.release_piece(unit),
-            Event::SessionLost { .. } => {
+            Event::Consumed { unit } => self.coordinator.release_piece(unit),
+            Event::SessionLost => {
                 self.retries.count(Cause::Connection);
                 self.take_over(TakeOver::SessionLost, actions);
             }
@@ -304,7 +312,8 @@ impl Engine {
             Event::Joined { worker } => self.pool_size.add_worker(worker, &mut self.scheduler),
             Event::Refused => self.pool_size.pause_growth(now_ms),
             Event::Flushed { lsn } => self.frontier.flushed(lsn),
-            Event::Tick => {}
+            Event::Remerge => self.end_log(LogEnd::Remerge),
+            Event::Tick | Event::Parked(_) | Event::Watermarks(_) | Event::Withheld(_) => {}
         }
         None
     }
@@ -395,7 +404,7 @@ impl Engine {
             dag: &self.dag,
             lanes: &self.lanes,
             on_missing: self.config.on_missing,
-            singly_until: self.retries.singly_until(),
+            retries: &self.retries,
             is_head_paused,
         };
         let has_sent = self

@@ -25,11 +25,10 @@ pub mod resolution;
 pub mod schedule;
 pub mod sql;
 pub mod table;
-mod text;
+pub mod text;
 pub mod transaction;
 pub mod worker;
 
 pub use change::copy_filter::CopyFilter;
 pub use transaction::parked::park as park_changes;
 pub use transaction::parked::{Parked, unpack as unpack_parked};
-pub use worker::replay::ReplayStatements;

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use walbraid_schemas::envelope::Change;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::row::Reader;
 use walbraid_schemas::table::{Identity, Table};
 

@@ -3,8 +3,7 @@
 //! The subscriber's function `walbraid.apply_change` carries the rules out.
 
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::Stop;
-use walbraid_schemas::stop_text::{append_skip, read_skip};
+use walbraid_schemas::error::Stop;
 
 /// The prefix of the logical messages by which nodes agree to prune tombstones.
 pub const FEEDBACK_PREFIX: &str = "walbraid.feedback";
@@ -347,13 +346,3 @@ impl Resolved {
     }
 }
 
-/// Adds the command that skips a transaction to the hint of the error that it caused.
-pub fn offer_skip(stop: Stop, xid: u32, commit_lsn: Lsn) -> Stop {
-    let hint = append_skip(stop.hint.as_deref().unwrap_or_default(), xid, commit_lsn);
-    stop.hint(hint)
-}
-
-/// The xid and commit LSN of the transaction that caused an error, if it can be skipped.
-pub fn skippable(stop: &Stop) -> Option<(u32, Lsn)> {
-    read_skip(stop.hint.as_ref()?)
-}

@@ -1,6 +1,6 @@
 //! Quoting and comparison of SQL text and numbers.
 
-pub(crate) mod chars;
-pub(crate) mod number;
+pub mod chars;
+pub mod number;
 
-pub(crate) use walbraid_schemas::quote;
+pub(crate) use walbraid_schemas::sql::quote;

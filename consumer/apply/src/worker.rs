@@ -16,7 +16,6 @@ mod missing_rows;
 mod order;
 mod peers;
 mod pending;
-pub(crate) mod replay;
 mod server_error;
 mod settings;
 mod sink;

@@ -22,7 +22,7 @@ pub use walbraid_apply::schedule::pace::Workers;
 use walbraid_apply::schedule::retry_rule::BackOff;
 use walbraid_apply::schedule::scheduler::InFlightLimits;
 use walbraid_apply::transaction::window::GroupLimits;
-pub use walbraid_schemas::registry::Registry;
+pub use walbraid_schemas::process::registry::Registry;
 use walbraid_wire::ConnectOptions;
 
 /// What a touched key costs in the conflict hash, about; the hash may hold as many as would take a

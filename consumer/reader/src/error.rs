@@ -8,7 +8,6 @@
 //! For an error inside a unit, the engine decides whether it is final (`apply::rule`). This module
 //! only says what its SQLSTATE means in that case.
 
-pub mod known_stops;
 pub mod repair;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use rdkafka::error::KafkaError;
 use walbraid_kafka::error::{classify_call, is_from_registry};
-use walbraid_schemas::backoff::BackOff;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::process::backoff::BackOff;
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::{Error as WireError, ServerError, ServerRole, SqlState};
 
 /// Pauses between retries.

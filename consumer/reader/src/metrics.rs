@@ -4,7 +4,7 @@
 //! if it is kept per lane, with the lane.
 
 mod conflicts;
-pub mod copies;
+pub mod table_sync;
 pub mod ddl;
 mod dependence;
 pub mod label;
@@ -25,7 +25,7 @@ use walbraid_apply::engine::Extent;
 use walbraid_schemas::metric_set;
 
 use self::conflicts::ConflictFamilies;
-use self::copies::CopyMetrics;
+use self::table_sync::CopyMetrics;
 use self::ddl::DdlFamilies;
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
@@ -57,7 +57,7 @@ struct CauseLabels {
 
 /// Operations on rows, as they are counted.
 #[derive(Clone, Copy, Debug, EncodeLabelValue, Eq, Hash, PartialEq)]
-#[allow(non_camel_case_types, missing_docs)]
+#[allow(non_camel_case_types)]
 pub enum Operation {
     insert,
     update,

@@ -107,7 +107,7 @@ fn refuse_restriction(object: &str, statement: &str) -> Failure {
         ))
         .hint(
             "Run the statement on the subscriber as the object's owner, or as the grantor of the \
-             privilege, and restart the consumer. The apply role can restrict only its objects.",
+             privilege. The apply role can restrict only its objects.",
         );
     Failure::Definite(stop)
 }

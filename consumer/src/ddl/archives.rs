@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::table_sync::filled;
 
 use super::context::DdlContext;
-use super::copies::CopyLedger;
+use super::table_sync::CopyLedger;
 use super::copy_causes::{list_changed_columns, read_row_count};
 use super::describe::{has_rows, quote_table, read_leaves};
 use super::schema_change::ChangeApplier;
@@ -133,7 +133,7 @@ fn refuse_drop(table: &TableName) -> Failure {
         .detail("Its publication omits DELETE or TRUNCATE.")
         .hint(
             "On the subscriber, move it to a schema that is not replicated, or drop it if its rows \
-             may go. Then restart the consumer. See `walbraid help archive`.",
+             may go. See `walbraid help archive`.",
         );
     Failure::Definite(stop)
 }

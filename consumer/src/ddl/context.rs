@@ -7,7 +7,7 @@ use walbraid_reader::config::{Config, Options, application_name};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_reader::metrics::ddl::DdlMetrics;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};

@@ -9,7 +9,7 @@ use walbraid_catalog::{
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
 
 static OBJECTS: LazyLock<String> = LazyLock::new(listed_objects);

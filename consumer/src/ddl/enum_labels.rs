@@ -15,7 +15,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, ObjectDescription, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{LabelResolver, Session};
-use walbraid_subscriber::out_of_sync;
+use walbraid_subscriber::marks;
 use walbraid_subscriber::store::former_labels;
 use walbraid_subscriber::store::table_sync::cause::ChangedColumns;
 
@@ -132,7 +132,7 @@ impl ChangeApplier<'_> {
             return Ok(());
         }
         let (session, context) = (self.session, self.context);
-        let published = out_of_sync::published_tables(session, &context.config.stream).await?;
+        let published = marks::published_tables(session, &context.config.stream).await?;
         let published = BTreeSet::from_iter(published.unwrap_or_default());
         for row in session.query(USERS, &[&enums]).await? {
             let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);

@@ -4,7 +4,7 @@ use tokio_postgres::error::SqlState;
 use walbraid_catalog::DeferredStatement;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::store::deferred::{self, KeyIdentity};
 

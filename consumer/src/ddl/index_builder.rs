@@ -24,7 +24,7 @@ use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Cause, Failure, Retry, in_time};
 use walbraid_reader::metrics::Metrics;
 use walbraid_reader::metrics::ddl::IndexBuildMetrics;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};

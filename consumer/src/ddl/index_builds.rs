@@ -8,7 +8,7 @@ use walbraid_catalog::{CommandStep, IndexBuild};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ReportedName, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_subscriber::database::catalog::Session;
 
 use super::describe::quote_table;

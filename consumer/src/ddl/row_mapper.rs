@@ -10,14 +10,15 @@ use walbraid_reader::config::is_skipped_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Change, StopKind, Table, quote};
+use walbraid_schemas::{Change, StopKind, Table};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::conflicts::set_handling;
 use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_subscriber::database::target;
-use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
+use walbraid_subscriber::marks::old_shape::OldShapeDetector;
 
 use super::context::DdlContext;
-use super::copies::CopyLedger;
+use super::table_sync::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
 use super::other_streams::lock_names;
 use super::schema_map::{create_missing_schema, translate_type_name};

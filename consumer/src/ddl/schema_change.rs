@@ -8,14 +8,15 @@ use walbraid_catalog::{
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, RewriteChecksum, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::{Lsn, StopKind, quote};
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::{Lsn, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::deferred;
 
 use super::context::DdlContext;
-use super::copies::{CopyLedger, note_created};
+use super::table_sync::{CopyLedger, note_created};
 use super::copy_causes::list_changed_columns;
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
 use super::enum_labels::list_new_columns;
@@ -129,7 +130,7 @@ impl ChangeApplier<'_> {
     async fn mark_all(&mut self, cause: &str) -> Result<(), Failure> {
         self.report(&ObjectLabel::of_text("unknown objects"), cause);
         let stream = &self.context.config.stream;
-        let tables = out_of_sync::published_tables(self.session, stream).await?;
+        let tables = marks::published_tables(self.session, stream).await?;
         for table in BTreeSet::from_iter(tables.unwrap_or_default()) {
             // The last inventory can still list a table that has just been dropped.
             if !self.context.options.excludes(&table.schema, &table.name)

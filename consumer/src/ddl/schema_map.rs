@@ -11,7 +11,7 @@ use walbraid_catalog::{ObjectLabel, SchemaTranslator};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, CommandReport, SchemaChange};
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_subscriber::database::catalog::Session;
 

@@ -10,9 +10,9 @@ use walbraid_catalog::{CommandPlan, former_name};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, RewriteChecksum};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::marks::Mark;
 
 use super::describe::{find_table, has_rows, is_partition, quote_table, read_leaves};
 use super::enum_labels::USERS;
@@ -76,8 +76,7 @@ impl<'a> TableEffect<'a> {
         };
         let message = format!("cannot {action} table {table}, because {why}");
         Failure::Definite(Stop::new(StopKind::SubscriberShape, message).hint(
-            "If no other writer needs it as it is, make the change on the subscriber yourself, and \
-             restart the consumer. See `walbraid help shared-tables`.",
+            "If no other writer needs it as it is, make the change on the subscriber yourself. See `walbraid help shared-tables`.",
         ))
     }
 }

@@ -5,9 +5,9 @@ use walbraid_reader::config::{Options, is_skipped_work_table, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{DescriptionReason, PublicationMove, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 
 use super::context::DdlContext;
 use super::describe::find_table;
@@ -88,7 +88,7 @@ pub(super) async fn admit_returning(
         if found.is_empty() {
             continue;
         }
-        let marks = out_of_sync::read(session, stream).await?;
+        let marks = marks::read(session, stream).await?;
         let has_left = |mark: &Mark| mark.table == former && mark.kind() == MarkCause::Removed;
         let is_marked = marks.iter().any(has_left);
         if is_marked

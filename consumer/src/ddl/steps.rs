@@ -322,8 +322,7 @@ pub(super) fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let hint = known.map_or_else(
         || {
             format!(
-                "Fix the cause or make the change on the subscriber yourself, and restart the \
-                 consumer. {remedy}"
+                "Fix the cause or make the change on the subscriber yourself. {remedy}"
             )
         },
         str::to_owned,

@@ -8,7 +8,7 @@ use walbraid_catalog::{former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::{LinkKind, decode_change};
-use walbraid_schemas::fragments::FragmentList;
+use walbraid_schemas::envelope::fragments::FragmentList;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::prepared::store;
@@ -17,7 +17,7 @@ use walbraid_subscriber::{conflicts, sequences};
 
 use super::archives::keep_archived_tables;
 use super::context::{DdlContext, DdlSession};
-use super::copies::CopyLedger;
+use super::table_sync::CopyLedger;
 use super::enum_labels::replace_former_labels;
 use super::index_builds::{defer_attachment, defer_comments, find_awaited};
 use super::moves::omit_impossible_moves;

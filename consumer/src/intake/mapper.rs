@@ -27,11 +27,9 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::engine::InputRecord;
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::protocol::event::Stored;
 use walbraid_apply::transaction::record::Record;
-use walbraid_reader::error::known_stops::KnownStops;
 use walbraid_reader::error::{Failure, Trouble};
 use walbraid_reader::log::fetch::Fetch;
 use walbraid_reader::log::record::{FetchedBatch, FetchedRecord, undecodable};
@@ -39,10 +37,10 @@ use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
-use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::envelope::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::database::catalog::TruncateScope;
-use walbraid_subscriber::out_of_sync::MarkTracker;
+use walbraid_subscriber::marks::MarkTracker;
 use walbraid_subscriber::prepared::piece::StoredPiece;
 
 use self::ddl::RecordRoute;
@@ -63,7 +61,7 @@ pub(crate) const BATCHES_MAX: usize = 2;
 #[derive(Debug)]
 pub(crate) enum MapperOutput {
     /// Records for the engine.
-    Records(Vec<InputRecord>),
+    Records(Vec<Box<Record>>),
     /// The next offset is not in the topic.
     OutOfRange,
     /// The Kafka client has an error.
@@ -100,8 +98,6 @@ pub(crate) struct RecordMapper {
     pub(crate) ddl: Option<DdlIntake>,
     /// Set if sequences are replicated.
     pub(crate) sequences: Option<SequenceWriter>,
-    /// Receives the facts of a stop at a transaction with schema changes.
-    pub(crate) stops: KnownStops,
     tables: Tables,
     marks: MarkWriter,
     topic: String,
@@ -126,7 +122,6 @@ impl RecordMapper {
             admission,
             ddl: None,
             sequences: None,
-            stops: KnownStops::default(),
             marks: MarkWriter::new(marks),
             topic: topic.to_owned(),
             position: None,
@@ -277,7 +272,7 @@ impl RecordMapper {
             if !is_dropped && self.find_prepare(&record).is_some() {
                 Box::pin(self.attach_schemas(&mut record, &outlet.stop)).await?;
             }
-            outlet.push(self.build_input(record, targets)?);
+            outlet.push(self.build_record(record, targets)?);
         }
         self.flush(outlet).await
     }
@@ -341,7 +336,7 @@ impl RecordMapper {
             self.examine_stored(&mut record, outlet).await?;
             self.wait_for_room(outlet).await?;
             let targets = self.admit_record(&record, outlet).await?;
-            let record = self.build_input(*record, targets)?.record;
+            let record = self.build_record(*record, targets)?;
             let stored = Stored::Record { record, last };
             outlet.tell(MapperOutput::Stored { read, stored }).await?;
         }
@@ -554,11 +549,11 @@ impl RecordMapper {
         Ok(())
     }
 
-    fn build_input(
+    fn build_record(
         &mut self,
         fetched: FetchedRecord,
         targets: Vec<Target>,
-    ) -> Result<InputRecord, Failure> {
+    ) -> Result<Box<Record>, Failure> {
         let (offset, payload, decoded) = (fetched.offset, fetched.payload, fetched.envelope);
         let mut envelope = decoded.map_err(|error| self.undecodable(offset, &error))?;
         if let Some(sequences) = &mut self.sequences {
@@ -566,15 +561,14 @@ impl RecordMapper {
         }
         let part = self.applicable_part(offset, &envelope);
         let is_stored = part.is_some_and(|part| part.kind == LinkKind::Prepare);
-        let mut input = InputRecord::from(Box::new(Record {
+        Ok(Box::new(Record {
             offset,
             size_bytes: payload.len(),
             envelope,
             targets,
             payload: if is_stored { payload } else { Bytes::new() },
-        }));
-        input.lane_info = fetched.lane_info;
-        Ok(input)
+lane_info: fetched.lane_info,
+}))
     }
 
     fn undecodable(&self, offset: i64, error: &str) -> Failure {

@@ -8,9 +8,9 @@ use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::Table;
 use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::out_of_sync::MarkTracker;
-use walbraid_subscriber::out_of_sync::narrowing::NarrowingDetector;
-use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
+use walbraid_subscriber::marks::MarkTracker;
+use walbraid_subscriber::marks::narrowing::NarrowingDetector;
+use walbraid_subscriber::marks::old_shape::OldShapeDetector;
 use walbraid_wire::Sql;
 
 use crate::intake::catalog_session::CatalogSession;

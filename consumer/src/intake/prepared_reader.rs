@@ -11,7 +11,7 @@ use walbraid_apply::protocol::event::Stored;
 use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::record::FetchedRecord;
-use walbraid_schemas::schema_copy;
+use walbraid_schemas::envelope::schema_copy;
 use walbraid_subscriber::prepared::piece::StoredPiece;
 use walbraid_subscriber::prepared::store::{self, PreparedLookup};
 

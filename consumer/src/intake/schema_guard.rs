@@ -9,9 +9,10 @@ use std::collections::HashSet;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sequences::SequenceBatch;
-use walbraid_schemas::{Stop, StopKind, quote};
-use walbraid_subscriber::out_of_sync;
+use walbraid_schemas::envelope::sequences::SequenceBatch;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
+use walbraid_subscriber::marks;
 use walbraid_subscriber::store::schema_maps;
 use walbraid_subscriber::store::table_sync::filled;
 use walbraid_wire::Sql;
@@ -58,7 +59,7 @@ impl SchemaGuard {
         }
         // A replicated rename of a mapped schema is refused as a schema change.
         if !map.is_empty() && !options.replicates_ddl && !self.published.contains(schema) {
-            let tables = out_of_sync::published_tables(sql, &self.stream).await?;
+            let tables = marks::published_tables(sql, &self.stream).await?;
             let tables = tables.unwrap_or_default();
             self.published = tables.iter().map(|one| one.schema.clone()).collect();
             if !self.published.contains(schema) {
@@ -115,7 +116,7 @@ impl SchemaGuard {
         table: &TableName,
         namesake: &TableName,
     ) -> Result<Option<Stop>, Failure> {
-        let written = out_of_sync::written_tables(sql, &self.stream).await?;
+        let written = marks::written_tables(sql, &self.stream).await?;
         let (_, relations) = written.unwrap_or_default();
         if filled::locate(sql, &[], &relations).await?.contains(table) {
             return Ok(None);
@@ -128,7 +129,7 @@ impl SchemaGuard {
         let hint = format!(
             "{} If only this table was moved, move it on the subscriber too. If it is a new table, \
              exclude it until the consumer has caught up, and then resync it.",
-            out_of_sync::explain_renamed_schema(&table.schema)
+            marks::explain_renamed_schema(&table.schema)
         );
         Ok(Some(
             Stop::new(StopKind::SubscriberShape, message).hint(hint),

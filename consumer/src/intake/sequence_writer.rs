@@ -18,7 +18,7 @@ use walbraid_reader::log::record::FetchedRecord;
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::sequences::{SequenceBatch, SequenceValue};
+use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceValue};
 use walbraid_schemas::{Body, Envelope, Part, TableRef};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::sequences::catalog;

@@ -1,9 +1,10 @@
 //! Logs, once for each table, that its changes are not applied.
 
 use walbraid_reader::config::Options;
-use walbraid_schemas::extensions::is_scheduler_name;
+use walbraid_schemas::sql::extensions::is_scheduler_name;
 use walbraid_schemas::recent::RecentMap;
-use walbraid_schemas::{Table, quote};
+use walbraid_schemas::Table;
+use walbraid_schemas::sql::quote;
 
 /// The tables that have been logged. Maintenance tools keep creating new names.
 #[derive(Default)]

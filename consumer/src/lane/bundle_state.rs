@@ -6,9 +6,9 @@ use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::DependenceMetrics;
-use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::envelope::lanes::Layout;
 use walbraid_subscriber::database::fence::PROMOTED_EPOCH;
-use walbraid_subscriber::out_of_sync::MarkTracker;
+use walbraid_subscriber::marks::MarkTracker;
 
 use crate::intake::admission::Admission;
 use crate::intake::catalog_session::CatalogSession;
@@ -82,7 +82,6 @@ impl BundleState {
         let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);
         let intake = || DdlIntake::new(lane.ddl(), lane.stream.start_lsn);
         mapper.ddl = lane.options.replicates_ddl.then(intake);
-        mapper.stops = lane.held.known.clone();
         mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
         Ok(Self {
             epoch: if lane.is_promotion() {

@@ -13,7 +13,7 @@ use walbraid_reader::log::fetch::CommitDecision;
 use walbraid_reader::log::group::Group;
 use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::{LaneMetrics, Metrics};
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::ddl::DdlContext;

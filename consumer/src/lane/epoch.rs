@@ -28,7 +28,7 @@ use futures_util::future::join;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::engine::{Engine, Input, Output, Status};
+use walbraid_apply::engine::{Engine, Status};
 use walbraid_apply::protocol::action::{Action, Report, TakeOver};
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::scheduler::WorkerId;
@@ -36,8 +36,8 @@ use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::seek::Start;
-use walbraid_schemas::lanes::Layout;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::fan_out::waive_earlier_prepare;
@@ -172,7 +172,7 @@ struct Epoch<'a> {
     blocked: BlockWatch,
     began: Instant,
     engine: Engine,
-    outputs: Vec<Output>,
+    actions: Vec<Action>,
     wake_at_ms: Option<u64>,
     pool: WorkerPool,
     peers: PeerConnection,
@@ -326,10 +326,10 @@ impl Epoch<'_> {
     fn take_in(&mut self, resolved: MapperOutput) -> Result<(), Failure> {
         match resolved {
             MapperOutput::Records(records) => {
-                for mut input in records {
-                    waive_earlier_prepare(&mut input.record.envelope, self.lane.stream.start_lsn);
-                    self.reporter.note_record(&input.record.envelope);
-                    self.handle(Input::Record(input));
+                for mut record in records {
+                    waive_earlier_prepare(&mut record.envelope, self.lane.stream.start_lsn);
+                    self.reporter.note_record(&record.envelope);
+                    self.step(Event::Record(record));
                     if self.end.is_some() || self.seek_back {
                         break;
                     }
@@ -344,14 +344,14 @@ impl Epoch<'_> {
                     "a transaction with schema changes is read again",
                 ));
             }
-            MapperOutput::Withheld(commit_lsn) => self.handle(Input::Withheld(commit_lsn)),
+            MapperOutput::Withheld(commit_lsn) => self.step(Event::Withheld(commit_lsn)),
             MapperOutput::Remerge(wider) => {
                 self.wider = wider;
-                self.handle(Input::Remerge);
+                self.step(Event::Remerge);
             }
             MapperOutput::End(end) => {
                 self.input_end = Some(end);
-                self.handle(Input::Remerge);
+                self.step(Event::Remerge);
             }
             MapperOutput::TablesChanged => self.step(Event::TablesChanged),
             MapperOutput::OutOfRange => {
@@ -439,45 +439,26 @@ impl Epoch<'_> {
         }
     }
 
-    /// Passes one event to the engine.
+    /// Passes any new progress of the peers and then `event` to the engine, and acts on the result.
     fn step(&mut self, event: Event) {
         if let Event::Committed { worker, .. } = &event {
             self.reporter.committed(*worker);
             self.engine.set_distant(self.pool.is_distant());
         }
-        self.handle(Input::Event(event));
-    }
-
-    /// Passes any new progress of the peers and then `input` to the engine, and acts on the output.
-    fn handle(&mut self, input: Input) {
-        let (now_ms, mut outputs) = (self.lane.now_ms(), std::mem::take(&mut self.outputs));
+        let now_ms = self.lane.now_ms();
+        let mut actions = std::mem::take(&mut self.actions);
         // `Withheld` starts no work, so new progress must stay pending and wake the loop.
-        if !matches!(input, Input::Withheld(_))
+        if !matches!(event, Event::Withheld(_))
             && let Some(watermarks) = self.peers.new_watermarks()
         {
             self.engine
-                .handle(now_ms, Input::Watermarks(watermarks), &mut outputs);
+                .handle(now_ms, Event::Watermarks(watermarks), &mut actions);
         }
-        self.engine.handle(now_ms, input, &mut outputs);
-        for output in outputs.drain(..) {
-            match output {
-                Output::Action(action) => self.act(action),
-                Output::Examine { worker, until, .. } => self.pool.examine_until(worker, until),
-                Output::Remerge => {
-                    self.retained.is_merged = true;
-                    self.retained.wider = self.wider.take();
-                    self.end = Some(
-                        self.input_end
-                            .map_or(EpochEnd::Remerge, EpochEnd::InputEnded),
-                    );
-                }
-                _ => {
-                    let message = "the engine returned an output that the consumer cannot execute";
-                    self.end = Some(EpochEnd::Stopped(Stop::new(StopKind::Internal, message)));
-                }
-            }
+        self.engine.handle(now_ms, event, &mut actions);
+        for action in actions.drain(..) {
+            self.act(action);
         }
-        self.outputs = outputs;
+        self.actions = actions;
     }
 
     fn act(&mut self, action: Action) {
@@ -519,12 +500,12 @@ impl Epoch<'_> {
             Action::Report(Report::Singly { .. })
                 if self.retained.stop_retry.failure().is_some() => {}
             Action::Report(report) => reporting::log_report(&report),
-            Action::Stop(stop) => {
-                if let Some(located) = self.engine.take_located_stop() {
-                    self.lane.held.known.note(located);
-                }
-                self.end = Some(self.stopped(*stop));
+            Action::Remerge => {
+                self.retained.is_merged = true;
+                self.retained.wider = self.wider.take();
+                self.end = Some(self.input_end.map_or(EpochEnd::Remerge, EpochEnd::InputEnded));
             }
+            Action::Stop(stop) => self.end = Some(self.stopped(*stop)),
         }
     }
 

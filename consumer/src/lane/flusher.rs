@@ -30,7 +30,7 @@ use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::config::Ack;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::Lsn;
-use walbraid_schemas::notice::LaneStop;
+use walbraid_schemas::error::Stop;
 use walbraid_subscriber::database::flush::flush_wal;
 use walbraid_subscriber::store::lanes::progress;
 use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
@@ -93,7 +93,7 @@ pub(super) struct Flusher {
     pub(super) bundle: Option<BundleRows>,
     pub(super) held: HeldStates,
     /// The error that this epoch retries.
-    pub(super) retried: Option<LaneStop>,
+    pub(super) retried: Option<Stop>,
     pub(super) ack: Ack,
     pub(super) interval: Duration,
     /// What is durable.
@@ -122,9 +122,7 @@ impl Flusher {
     pub(super) async fn run(mut self) {
         if let Err(failure) = self.work().await {
             self.loss.record(failure);
-            let _ = self.events.send(Event::SessionLost {
-                worker: WorkerId(0),
-            });
+            let _ = self.events.send(Event::SessionLost);
             return;
         }
         // Whoever ends the session first, it is over.
@@ -197,12 +195,11 @@ impl Flusher {
         let LaneState::Stopped(stop) = &row.state else {
             return Ok(());
         };
-        let stop = self.held.known.find(stop);
         let bundle = self.bundle.as_ref();
         let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
         let lane = lane.unwrap_or(self.session.lane);
         self.maintenance
-            .record_failure(&self.session, &stop, lane, self.retried.as_ref())
+            .record_failure(&self.session, stop, lane, self.retried.as_ref())
             .await
     }
 
@@ -377,8 +374,7 @@ impl Flusher {
                 Some(bundle) => bundle.write(sql, &row, &self.held, self.flushed).await,
                 None => {
                     (row.state, row.since) = self.held.resolve(*lane, &row);
-                    let facts = self.held.find_facts(&row.state);
-                    row.write_with_facts(sql, ownership, self.flushed, facts.as_ref())
+                    row.write(sql, ownership, self.flushed)
                         .await
                 }
             }

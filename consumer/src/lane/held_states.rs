@@ -11,8 +11,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use walbraid_reader::error::known_stops::KnownStops;
-use walbraid_schemas::notice::{LaneStop, StopFacts};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::database::encoding::legible;
 use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
@@ -24,7 +22,7 @@ const INTERRUPTIONS_MIN: u32 = 2;
 /// The stop of one lane.
 struct HeldStop {
     lane: u32,
-    stop: LaneStop,
+    stop: Stop,
     since: SystemTime,
     /// Anything that is applied beyond this is past the error.
     position: Lsn,
@@ -52,8 +50,6 @@ struct HeldEntries {
 #[derive(Clone, Default)]
 pub(crate) struct HeldStates {
     entries: Arc<Mutex<HeldEntries>>,
-    /// The facts of the bundle's stops, noted where they arose.
-    pub(super) known: KnownStops,
 }
 
 impl HeldStates {
@@ -73,7 +69,7 @@ impl HeldStates {
             let (lane, since) = (row.lane, row.since);
             let position = row.reached_lsn().max(row.applied_lsn);
             let stop = stopped.into_consumer_stop()?;
-            let kind = self.known.note(stop.clone()).kind;
+            let kind = stop.kind;
             Some(HeldStop {
                 lane,
                 stop,
@@ -90,15 +86,11 @@ impl HeldStates {
     /// Notes that `lanes` stopped with everything up to `applied` committed.
     pub(super) fn stop(&self, lanes: &[u32], stop: &Stop, applied: Lsn, is_retried: bool) {
         self.pass(applied);
-        let stop = &self.known.find(stop);
         let entries = &mut *self.lock();
-        let stored = |stop: &LaneStop| {
-            let (kind, transaction, cause) = stop.identify();
-            (
-                kind,
-                transaction,
-                legible(&entries.encoding, cause.to_owned()),
-            )
+        let stored = |stop: &Stop| {
+let mut identity = stop.identify();
+identity.cause = legible(&entries.encoding, identity.cause);
+identity
         };
         let now = SystemTime::now();
         let stops = lanes.iter().map(|&lane| {
@@ -164,15 +156,6 @@ impl HeldStates {
         )
     }
 
-    /// The facts to store with a state, if it is a stop.
-    pub(super) fn find_facts(&self, state: &LaneState) -> Option<StopFacts> {
-        match state {
-            LaneState::Stopped(stop) => Some(self.known.find(stop).facts),
-            LaneState::ProducerStopped(notice) => self.known.find_notice(notice),
-            LaneState::Idle | LaneState::Running | LaneState::Retrying { .. } => None,
-        }
-    }
-
     /// The state to show for `lane` and its start, if the epoch's own is that of `row`.
     pub(super) fn resolve(&self, lane: u32, row: &LaneRow) -> (LaneState, SystemTime) {
         let entries = self.lock();
@@ -182,7 +165,7 @@ impl HeldStates {
         match (&row.state, held, interruptions) {
             (LaneState::Stopped(_), Some(held), _) => (row.state.clone(), held.since),
             (_, Some(held), _) if held.is_retried => {
-                (LaneState::Stopped(held.stop.stop.clone()), held.since)
+                (LaneState::Stopped(held.stop.clone()), held.since)
             }
             (LaneState::Running, _, Some(InterruptedEpochs { reason, since, .. })) => {
                 let reason = reason.clone();
@@ -196,7 +179,7 @@ impl HeldStates {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::notice::{FailedTransaction, Remedy};
+    use walbraid_schemas::error::{FailedTransaction, Remedy, StopFacts};
     use walbraid_subscriber::store::lanes::status::LaneStatus;
 
     use super::*;
@@ -283,7 +266,7 @@ mod tests {
                 is_skippable: true,
                 cause: cause.to_owned(),
             };
-            LaneStop::at_transaction(Stop::new(StopKind::RowRefused, "reworded"), failed)
+            Stop::new(StopKind::RowRefused, "reworded").at_transaction(failed)
         };
         let stored = locate(7, Some(Lsn(32)), "a").facts;
         for (located, is_kept) in [
@@ -292,12 +275,8 @@ mod tests {
             (locate(7, None, "b"), false),
         ] {
             let (held, _) = adopted_with(stored.clone(), true);
-            let earlier = Stop::new(StopKind::RowRefused, "table \"?\" refuses it");
-            assert_eq!(
-                held.find_facts(&LaneState::Stopped(earlier)),
-                Some(stored.clone())
-            );
-            let stop = held.known.note(located.clone());
+            assert_eq!(held.lock().stops[0].stop.facts, stored);
+            let stop = located.clone();
             held.stop(&[1], &stop, Lsn(5), true);
             let (_, since) = shown(&held, 1, LaneState::Stopped(stop));
             assert_eq!(since == LONG_AGO, is_kept, "{located:?}");

@@ -10,7 +10,7 @@ use walbraid_reader::error::repair::is_same_error;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::notice::LaneStop;
+use walbraid_schemas::error::Stop;
 use walbraid_subscriber::conflicts::ConflictRecorder;
 use walbraid_subscriber::diagnostics::explain::ExplainWriter;
 use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
@@ -126,9 +126,9 @@ impl Maintenance {
     pub(super) async fn record_failure(
         &mut self,
         session: &SideSession,
-        stop: &LaneStop,
+        stop: &Stop,
         lane: u32,
-        retried: Option<&LaneStop>,
+        retried: Option<&Stop>,
     ) -> Result<(), Failure> {
         let is_retry = retried.is_some_and(|retried| is_same_error(stop, retried));
         let recorded = self.conflicts.finish(&session.sql, stop, lane, is_retry);

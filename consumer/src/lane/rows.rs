@@ -30,11 +30,9 @@ impl BundleRows {
         let has_applied = self.ledger.has_advanced();
         let states = Vec::from_iter(lanes.iter().map(|lane| {
             let (state, since) = held.resolve(lane.number, row);
-            let facts = held.find_facts(&state);
             ShownState {
                 state,
                 since,
-                facts,
             }
         }));
         let quiet = row.quiet_until_lsn.filter(|_| flushed >= row.applied_lsn);

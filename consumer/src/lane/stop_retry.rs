@@ -15,8 +15,7 @@ use walbraid_apply::engine::Status;
 use walbraid_reader::config::application_name;
 use walbraid_reader::error::repair::{FIXED_AFTER_IDLE, RepairAttempts};
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::notice::LaneStop;
-use walbraid_schemas::stop_text::{HintContext, render_hint};
+use walbraid_schemas::error::stored_text::remove_restart_clause;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::{holder, side_session};
 use walbraid_subscriber::store::lanes::stops;
@@ -25,6 +24,10 @@ use walbraid_wire::Sql;
 
 use crate::lane::context::LaneContext;
 use crate::lane::isolation;
+
+/// It stays in the lane's row, so it must also be true once the consumer is gone.
+const RETRY_NOTE: &str = "A running consumer retries by itself, but reads its configuration only \
+                          at startup.";
 
 /// Whether a change on the subscriber can fix such an error, with no loss to the stream.
 fn is_repairable(kind: StopKind) -> bool {
@@ -47,14 +50,27 @@ pub(super) fn is_retried(lane: &LaneContext, kind: StopKind) -> bool {
     waits_for_repair(lane, kind) || isolation::is_confined(lane, kind)
 }
 
-/// The error with a hint that does not ask for a restart.
-pub(super) fn without_restart(stop: &Stop) -> Stop {
-    let context = HintContext {
-        is_retried: true,
-        config: None,
-    };
-    let hint = render_hint(stop.hint.as_deref().unwrap_or_default(), &context);
-    stop.clone().hint(hint)
+/// Completes the hint with how the lane continues. The skip command is last, for copying.
+pub(super) fn advise(stop: &Stop, is_retried: bool) -> Stop {
+    let mut sentences = Vec::from_iter(stop.hint.clone());
+    if is_repairable(stop.kind) {
+        sentences.iter_mut().for_each(|hint| *hint = remove_restart_clause(hint));
+        if is_retried {
+            sentences.push(RETRY_NOTE.to_owned());
+        } else if stop.hint.is_some() {
+            sentences.push("Then restart the consumer.".to_owned());
+        }
+    }
+    if let Some(failed) = stop.find_skippable() {
+        sentences.push(format!(
+            "To discard transaction {}, run: walbraid skip --lsn {}",
+            failed.xid, failed.commit_lsn
+        ));
+    }
+    Stop {
+        hint: (!sentences.is_empty()).then(|| sentences.join(" ")),
+        ..stop.clone()
+    }
 }
 
 /// Reads the stops that earlier owners left. The takeover reports whatever makes this fail.
@@ -89,10 +105,10 @@ pub(super) struct StopRetry {
 
 impl StopRetry {
     /// The error at which the bundle stopped, until an attempt gets past it.
-    pub(super) fn failure(&self) -> Option<LaneStop> {
+    pub(super) fn failure(&self) -> Option<Stop> {
         self.awaited
             .as_ref()
-            .map(|awaited| awaited.attempts.error())
+            .map(|awaited| awaited.attempts.stop.clone())
     }
 
     /// Notes that an epoch starts.
@@ -136,7 +152,7 @@ impl StopRetry {
     ) -> Result<(), Stop> {
         let earlier = self.awaited.take();
         let before = earlier.as_ref().map(|earlier| &earlier.attempts);
-        let error = lane.held.known.find(&without_restart(error));
+        let error = advise(error, true);
         let attempts = RepairAttempts::count_failure(before, error);
         let pause = attempts.choose_pause(took);
         if attempts.is_new() {
@@ -204,7 +220,38 @@ async fn announce_wait(lane: &LaneContext, session: &mut Option<Sql>) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::Lsn;
+    use walbraid_schemas::error::FailedTransaction;
+
     use super::*;
+
+    #[test]
+    fn a_hint_says_how_the_lane_continues_and_ends_with_the_skip_command() {
+        use StopKind::{Conflict, Undecodable};
+        let retried = format!("Do it. {RETRY_NOTE}");
+        let failed = FailedTransaction {
+            xid: 7,
+            commit_lsn: Lsn(16),
+            end_lsn: None,
+            is_skippable: true,
+            cause: String::new(),
+        };
+        for (kind, hint, is_retried, expected) in [
+            (Conflict, "Do it.", false, "Do it. Then restart the consumer."),
+            (Conflict, "Do it.", true, &retried),
+            (Conflict, "Do it, and restart the consumer.", true, &retried),
+            (Conflict, "Do, restart the consumer, and see.", false, "Do, and see. Then restart the consumer."),
+            (Undecodable, "Do it.", false, "Do it."),
+        ] {
+            let stop = Stop::new(kind, "").hint(hint);
+            assert_eq!(advise(&stop, is_retried).hint.unwrap(), expected);
+            assert_eq!(
+                advise(&stop.at_transaction(failed.clone()), is_retried).hint.unwrap(),
+                format!("{expected} To discard transaction 7, run: walbraid skip --lsn 0/10")
+            );
+        }
+        assert_eq!(advise(&Stop::new(Conflict, ""), false).hint, None);
+    }
 
     #[test]
     fn only_errors_of_the_subscriber_are_waited_for() {

@@ -12,13 +12,13 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_reader::log::group::is_given_up;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
 use crate::lane::isolation::Replan;
-use crate::lane::stop_retry::{is_retried, waits_for_repair};
+use crate::lane::stop_retry::{advise, is_retried, waits_for_repair};
 use crate::table_sync::loader;
 
 /// How long the group's answer is waited for.
@@ -106,7 +106,7 @@ impl BundleSupervisor {
                     self.pause_after(&error, began.elapsed(), &stop).await?;
                     continue;
                 }
-                Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => return Err(stop),
+                Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => return Err(advise(&stop, false)),
                 Ok(EpochEnd::Again(reason)) => {
                     tracing::info!(
                         event = "lane_retaken",

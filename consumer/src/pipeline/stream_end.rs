@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 

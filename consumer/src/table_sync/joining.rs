@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::{streams, table_sync};
 use walbraid_wire::Sql;
 
@@ -38,7 +38,7 @@ pub async fn mark_copied_earlier(
     for table in &tables {
         let reason = "it was copied from another node before this stream was set up, so it may \
                       lack this publisher's changes in between";
-        out_of_sync::insert(
+        marks::insert(
             subscriber,
             stream,
             &Mark::with_cause(table.clone(), MarkCause::Joined, reason),

@@ -6,8 +6,8 @@ use std::fmt::Display;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::marks;
 use walbraid_wire::Sql;
 
@@ -21,8 +21,8 @@ pub async fn mark_withheld(
 ) -> Result<(), Failure> {
     let mark = Mark::with_cause(table.clone(), MarkCause::Withheld, "it needs a new copy");
     // An existing mark would keep its reason.
-    out_of_sync::clear(sql, stream, &mark).await?;
-    out_of_sync::insert(sql, stream, &mark).await?;
+    marks::clear(sql, stream, &mark).await?;
+    marks::insert(sql, stream, &mark).await?;
     marks::copies::withhold_all(sql, stream, table, why.to_string()).await
 }
 
@@ -38,7 +38,7 @@ pub fn is_copied_automatically(mark: &Mark, options: &Options) -> bool {
 
 /// The marked tables that a consumer with these options is copying or is going to copy.
 pub async fn due(sql: &Sql, stream: &str, options: &Options) -> Result<Vec<TableName>, Failure> {
-    let tables: BTreeSet<TableName> = out_of_sync::read(sql, stream)
+    let tables: BTreeSet<TableName> = marks::read(sql, stream)
         .await?
         .into_iter()
         .filter(|mark| is_copied_automatically(mark, options))

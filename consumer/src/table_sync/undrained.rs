@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashSet};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_wire::Sql;
 
 use crate::table_sync::peer_streams;
@@ -25,20 +25,20 @@ pub async fn mark_undrained(
     if !options.is_two_way() {
         return Ok(marked);
     }
-    let own = out_of_sync::published_tables(sql, stream).await?;
+    let own = marks::published_tables(sql, stream).await?;
     let own: Option<HashSet<TableName>> = own.map(HashSet::from_iter);
     let reason = format!(
         "stream \"{stream}\" was removed before it was known to have drained, so the other nodes \
          may have more of its changes"
     );
     for peer in peer_streams(sql, stream).await? {
-        let tables = out_of_sync::published_tables(sql, &peer).await?;
+        let tables = marks::published_tables(sql, &peer).await?;
         for table in BTreeSet::from_iter(tables.into_iter().flatten()) {
             if own.as_ref().is_none_or(|own| own.contains(&table))
                 && !options.excludes(&table.schema, &table.name)
             {
                 let mark = Mark::with_cause(table.clone(), MarkCause::Undrained, reason.as_str());
-                out_of_sync::insert(sql, &peer, &mark).await?;
+                marks::insert(sql, &peer, &mark).await?;
                 marked.insert(table);
             }
         }

@@ -24,7 +24,7 @@ use walbraid_apply::resolution::{ConflictType, Resolution, Rules};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::out_of_sync;
+use walbraid_subscriber::marks;
 pub use walbraid_subscriber::store::table_sync::filled::filled_by;
 use walbraid_subscriber::store::table_sync::filled::locate;
 use walbraid_subscriber::store::{schema, streams};
@@ -132,10 +132,10 @@ impl OtherWriters {
                 None => writers.unreported_stream = Some(other),
             }
         }
-        if !out_of_sync::is_available(sql).await? {
+        if !marks::is_available(sql).await? {
             return Ok(writers);
         }
-        for (table, mut filter) in out_of_sync::row_filters(sql, stream).await? {
+        for (table, mut filter) in marks::row_filters(sql, stream).await? {
             if !is_plain_expression(&filter) {
                 "false".clone_into(&mut filter);
             }
@@ -143,7 +143,7 @@ impl OtherWriters {
         }
         // Only with automatic copies is it recorded which tables were empty.
         if options.snapshot.initial {
-            let history = RowHistory::of(&out_of_sync::read(sql, stream).await?);
+            let history = RowHistory::of(&marks::read(sql, stream).await?);
             if history.has_added_tables() {
                 let filled = filled_by(sql, stream).await?;
                 writers.add(history.list_earlier(&filled), &OtherWriter::EarlierRows);
@@ -226,7 +226,7 @@ pub(crate) async fn written_by(
     sql: &Sql,
     stream: &str,
 ) -> Result<Option<HashSet<TableName>>, Failure> {
-    let Some((names, relations)) = out_of_sync::written_tables(sql, stream).await? else {
+    let Some((names, relations)) = marks::written_tables(sql, stream).await? else {
         return Ok(None);
     };
     let mut tables = filled_by(sql, stream).await?;

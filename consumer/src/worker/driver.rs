@@ -19,7 +19,7 @@ use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::StopKind;
+use walbraid_schemas::error::StopKind;
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::session::WriterSession;
 use walbraid_wire::{BackendMessage, Command, SqlState};
@@ -60,7 +60,6 @@ pub(crate) struct WorkerConfig {
 
 pub(crate) enum PoolMessage {
     Order(Order),
-    ExamineUntil(Lsn),
     /// The worker is no longer needed: it drops its replication origin when the channel closes.
     Leave,
 }
@@ -75,6 +74,7 @@ impl PoolMessage {
                 unit,
                 commit,
                 singly,
+examine_until,
             } => (
                 worker,
                 Order::Run {
@@ -82,6 +82,7 @@ impl PoolMessage {
                     unit,
                     commit,
                     singly,
+examine_until,
                 },
             ),
             Action::Extend {
@@ -152,7 +153,7 @@ impl WorkerDriver {
         if let Err(failure) = self.work().await {
             self.config.loss.record(failure);
             let worker = self.config.id;
-            return self.sink.reporter.event(Event::SessionLost { worker });
+            return self.sink.reporter.event(Event::SessionLost);
         }
         if self.is_leaving {
             self.drop_origin().await;
@@ -212,7 +213,6 @@ impl WorkerDriver {
     pub(crate) fn accept(&mut self, message: PoolMessage) {
         match message {
             PoolMessage::Order(order) => self.worker.accept(order),
-            PoolMessage::ExamineUntil(lsn) => self.worker.examine_until(lsn),
             PoolMessage::Leave => self.is_leaving = true,
         }
     }

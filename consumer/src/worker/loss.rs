@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use walbraid_reader::error::Failure;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 /// Shared by an epoch's tasks. It keeps only the first reason, because later ones are consequences.
 #[derive(Clone, Debug, Default)]

@@ -21,7 +21,7 @@ use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::fence::Ownership;
 use walbraid_subscriber::database::locks::LockMonitor;
@@ -306,12 +306,6 @@ impl WorkerPool {
         // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {
             let _ = member.orders.send(PoolMessage::Order(order));
-        }
-    }
-
-    pub(crate) fn examine_until(&self, worker: WorkerId, commit_lsn: Lsn) {
-        if let Some(member) = self.members.get(worker.0) {
-            let _ = member.orders.send(PoolMessage::ExamineUntil(commit_lsn));
         }
     }
 

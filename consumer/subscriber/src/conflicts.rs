@@ -13,16 +13,14 @@ pub use handling::{set_handling, set_handling_of_all};
 pub use inbox::ConflictInbox;
 pub use recorder::ConflictRecorder;
 pub use records::{Filter, counts, read};
-pub use skip::request_skip;
-pub use skip::{SkipRequest, requested_skips};
+pub use skip::{request_skip, SkipRequest, requested_skips};
 pub use tombstones::{mark_copied, require_commit_times};
 pub(crate) use triggers::untracked_tables;
-pub use triggers::{track_before_use, track_changed_tables};
-pub use triggers::{track_deletes, track_deletes_of};
+pub use triggers::{track_before_use, track_changed_tables, track_deletes, track_deletes_of};
 
 use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 use crate::store::schema::{self, SchemaFeature};
 

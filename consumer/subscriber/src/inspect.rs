@@ -13,7 +13,6 @@ pub mod replicated_sequences;
 pub mod sequences;
 pub mod server;
 pub mod tables;
-pub mod tail;
 pub mod trust;
 
 pub use published::Published;

@@ -8,7 +8,7 @@ pub mod database;
 pub mod diagnostics;
 pub mod hold;
 pub mod inspect;
-pub mod out_of_sync;
+pub mod marks;
 pub mod prepared;
 pub mod sequences;
 pub mod store;

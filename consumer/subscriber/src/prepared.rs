@@ -3,6 +3,7 @@
 pub mod pending;
 pub mod piece;
 mod query;
+#[warn(missing_docs)]
 pub mod recovery;
 pub mod statements;
 pub mod store;

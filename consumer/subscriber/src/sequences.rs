@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use tokio_postgres::{Client, Statement};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use self::catalog::FedColumn;
 use self::update::{SequenceUpdate, UPDATE};

@@ -8,10 +8,9 @@ use rdkafka::config::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use walbraid_schemas::envelope::{self, NO_CLAIM};
-use walbraid_schemas::{
-    Body, Carrier, Change, Claim, Column, Envelope, Heartbeat, Identity, Incarnation, LinkKind,
-    Lsn, OldKind, OldTuple, Part, Table, TableRef, Value, fingerprint, frame, headers, names, row,
-};
+use walbraid_schemas::{Body, Carrier, Change, Claim, Column, Envelope, Heartbeat, Identity, Incarnation, LinkKind, Lsn, OldKind, OldTuple, Part, Table, TableRef, Value, row};
+use walbraid_schemas::avro::{fingerprint, frame, names};
+use walbraid_schemas::envelope::headers;
 
 /// Bytes of WAL that a transaction of these tests takes.
 const LINK_BYTES: u64 = 0x100;

@@ -2,7 +2,7 @@
 
 use rand::prelude::*;
 use walbraid_reader::config::{Pattern, PatternError, is_work_table};
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 #[test]
 fn wildcards_match_within_one_name() {

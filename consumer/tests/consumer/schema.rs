@@ -6,7 +6,7 @@ mod upgrade;
 
 use walbraid_reader::error::Failure;
 use walbraid_subscriber::store::schema::{self, Installed, STEPS, VERSION};
-use walbraid_schemas::notice::StopKind;
+use walbraid_schemas::error::StopKind;
 use walbraid_wire::Sql;
 
 use crate::bed::{connect, servers, with_database};

@@ -2,7 +2,7 @@
 //!
 //! Each identifies the table and names a setting that avoids it. None contains a row value.
 
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::row::ReadError;
 use walbraid_schemas::{Column, Stop, StopKind, Table};
 

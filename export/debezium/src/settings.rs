@@ -4,7 +4,7 @@ mod flatten;
 
 use std::fmt;
 
-use walbraid_schemas::pattern::{Pattern, matches_glob};
+use walbraid_schemas::sql::pattern::{Pattern, matches_glob};
 
 pub(crate) use self::flatten::EnvelopeField;
 pub use self::flatten::{AddedField, FlatDeletes, FlattenSettings};

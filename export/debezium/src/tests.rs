@@ -20,7 +20,7 @@ use apache_avro::types::Value as AvroValue;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value as Json, json};
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Carrier, Column, Identity, Lsn, Stop, Table, row};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use walbraid_debezium::{EventFormat, FieldChanges, FieldConflict, TableEncoder, topic_name};
-use walbraid_kafka::error::ErrorCode;
+use walbraid_schemas::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
@@ -92,7 +92,7 @@ impl TableSubject<'_> {
     pub(super) async fn try_schema(&self, schema: &str) -> Result<Option<u32>, Failure> {
         match self.registry.register_checked(&self.name, schema).await {
             Ok(id) => Ok(Some(id)),
-            Err(error) if error.code == Some(ErrorCode::SchemaConflict) => Ok(None),
+            Err(error) if error.stop.code == Some(ErrorCode::SchemaConflict) => Ok(None),
             Err(error) => Err(error.retrying_login().into()),
         }
     }

@@ -16,7 +16,7 @@ use walbraid_kafka::error::classify_call;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION, watermarks};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::frame;
+use walbraid_schemas::avro::frame;
 
 use crate::config::ExportConfig;
 use crate::table_topics::create_reader;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, SchemaChange};
 use walbraid_schemas::inventory::{Inventory, Member, TableName};
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, Table};
 

@@ -10,7 +10,7 @@ mod repairs;
 mod stream;
 
 use walbraid_schemas::inventory::{Entry, Inventory, Member, MemberColumn, Publication, TableName};
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::{Carrier, Column, Identity, Lsn, Table};
 
 use super::follow_inventory;

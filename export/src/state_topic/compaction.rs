@@ -10,7 +10,7 @@ use rdkafka::admin::{AdminOptions, AlterConfig, ConfigResource, ConfigSource, Re
 use walbraid_kafka::Error;
 use walbraid_kafka::error::classify_call;
 use walbraid_kafka::topic::TopicSpec;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::accepts_keyless_record;

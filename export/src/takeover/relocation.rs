@@ -2,9 +2,10 @@
 //!
 //! It may have left a position and unread changes on the former cluster.
 
-use walbraid_kafka::error::{Error, ErrorCode};
+use walbraid_kafka::error::Error;
+use walbraid_schemas::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
-use walbraid_kafka::snapshot::Roster;
+use walbraid_kafka::table_sync::Roster;
 use walbraid_reader::error::Failure;
 
 use crate::config::ExportConfig;
@@ -30,7 +31,7 @@ pub(super) async fn detect_move(
     let registry = open_registry(config).map_err(Failure::Definite)?;
     let has_moved = match has_stream_moved(config, registry).await {
         // The privileges that an exporter needs cover neither the roster nor its subject.
-        Err(error) if error.code == Some(ErrorCode::Forbidden) => None,
+        Err(error) if error.stop.code == Some(ErrorCode::Forbidden) => None,
         found => found?,
     };
     Ok(match has_moved {

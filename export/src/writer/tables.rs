@@ -10,7 +10,7 @@ use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Change, Identity, Lsn, StopKind, Table, TableRef};
 

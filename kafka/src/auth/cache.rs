@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use walbraid_schemas::backoff::BackOff;
+use walbraid_schemas::process::backoff::BackOff;
 
 use super::source::{AuthError, TokenSource};
 use super::token::{BearerToken, now_ms};

@@ -13,7 +13,9 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
-use walbraid_schemas::{Registry, Stop, names};
+use walbraid_schemas::process::registry::Registry;
+use walbraid_schemas::Stop;
+use walbraid_schemas::avro::names;
 
 use super::fault::{RegistryFault, RequestTarget};
 use super::options::RegistryOptions;

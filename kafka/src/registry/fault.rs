@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use reqwest::StatusCode;
-use walbraid_schemas::registry::Says;
-use walbraid_schemas::stop_text::REGISTRY_LOGIN;
+use walbraid_schemas::process::registry::Says;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::auth::source::AuthError;
-use crate::error::{Error, ErrorCode};
+use crate::error::Error;
+use walbraid_schemas::error::ErrorCode;
 use crate::http;
 
+const REGISTRY_LOGIN: &str = "schema registry authentication failed";
 const PATH_HINT: &str = "Is a path missing in \"registry.url\", such as /apis/ccompat/v7?";
 const LOGIN_HINT: &str = "Check \"registry.username\" and \"registry.password\", or the bearer \
                           token. The user needs read access to the topic's subjects; the \
@@ -120,7 +121,7 @@ impl RegistryFault {
         match self {
             Self::Credentials(AuthError::Failed(reason)) => {
                 let stop = unreachable(format!("{REGISTRY_LOGIN}: {reason}"));
-                Error::refused_login(stop.hint(LOGIN_HINT))
+                stop.hint(LOGIN_HINT).with_code(ErrorCode::RefusedLogin).into()
             }
             Self::Credentials(error) => {
                 Error::temporary(unreachable(format!("schema registry: {error}")))
@@ -146,16 +147,14 @@ impl RegistryFault {
             Self::Status {
                 status, message, ..
             } => {
-                let detail = quote_response(&message);
-                Error {
-                    code: match status {
+                let mut stop = refusal(status, target).detail(quote_response(&message));
+                stop.code = match status {
                         StatusCode::CONFLICT => Some(ErrorCode::SchemaConflict),
                         StatusCode::UNAUTHORIZED => Some(ErrorCode::RefusedLogin),
                         StatusCode::FORBIDDEN => Some(ErrorCode::Forbidden),
                         _ => None,
-                    },
-                    ..refusal(status, target).detail(detail).into()
-                }
+};
+stop.into()
             }
         }
     }
@@ -216,8 +215,7 @@ fn refusal(status: StatusCode, target: RequestTarget<'_>) -> Stop {
 mod tests {
     use std::cell::RefCell;
 
-    use walbraid_schemas::Registry;
-    use walbraid_schemas::registry::Addresses;
+    use walbraid_schemas::process::registry::{Registry, Addresses};
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Registry settings in addition to [`walbraid_schemas::Registry`].
+//! Registry settings in addition to [`walbraid_schemas::process::registry::Registry`].
 
 use std::path::PathBuf;
 

@@ -8,9 +8,9 @@ use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use schema_registry_converter::async_impl::schema_registry::SrSettings;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use walbraid_schemas::backoff::BackOff;
-use walbraid_schemas::registry::Addresses;
-use walbraid_schemas::{Registry, Stop, StopKind};
+use walbraid_schemas::process::backoff::BackOff;
+use walbraid_schemas::process::registry::{Addresses, Registry};
+use walbraid_schemas::{Stop, StopKind};
 
 use super::fault::RegistryFault;
 use super::options::RegistryOptions;

@@ -141,7 +141,7 @@ fn try_choices(
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::SnapshotSettings;
+    use walbraid_schemas::table_sync::settings::SnapshotSettings;
 
     use super::*;
 

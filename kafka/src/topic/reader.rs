@@ -19,12 +19,13 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::{Stop, headers};
+use walbraid_schemas::Stop;
+use walbraid_schemas::envelope::headers;
 
-use super::unreadable::UnreadableBatch;
+use super::unreadable::{explain_unreadable_batch, report_unreadable_batch};
 use super::version::check_version;
 use crate::client::{Client, Handle};
-use crate::error::{Error, ErrorCode, classify, classify_call};
+use crate::error::{Error, classify, classify_call};
 
 /// How soon a blocking read notices that it is cancelled.
 const BLOCKING_POLL: Duration = Duration::from_millis(100);
@@ -56,7 +57,7 @@ impl ReadError {
             return None;
         };
         let (partition, offset) = positions.first_key_value()?;
-        UnreadableBatch::stop(error, topic, *partition, *offset)
+        report_unreadable_batch(error, topic, *partition, *offset)
     }
 }
 
@@ -128,7 +129,7 @@ impl RangeCursor {
                 }
                 Ok(None)
             }
-            Err(error) if !self.skips_unreadable && UnreadableBatch::cause(&error).is_some() => {
+            Err(error) if !self.skips_unreadable && explain_unreadable_batch(&error).is_some() => {
                 let positions = self.unread.iter().map(|(number, one)| (*number, one.start));
                 Err(ReadError::Unreadable(error, positions.collect()))
             }
@@ -305,9 +306,7 @@ impl<C: ConsumerContext + 'static> RangeReader<BaseConsumer<C>> {
             // The batch may be in any partition, and beyond its range. So read each one alone.
             for rest in std::mem::take(&mut self.cursor.unread) {
                 if let Some(stop) = self.read_until_unreadable([rest].into(), cancel, &mut each)? {
-                    let mut error = Error::from(stop);
-                    error.code = Some(ErrorCode::UnreadableBatch);
-                    return Err(error);
+return Err(stop.into());
                 }
             }
         }

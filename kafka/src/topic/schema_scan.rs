@@ -14,10 +14,9 @@ use rdkafka::error::KafkaResult;
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{ClientConfig, Message};
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::schema_copy::{
-    COMPLETE_HEADER, Collector, HEADER_PREFIX, PartPosition, WantedSchema,
-};
-use walbraid_schemas::{Stop, StopKind, headers};
+use walbraid_schemas::envelope::schema_copy::{COMPLETE_HEADER, Collector, HEADER_PREFIX, PartPosition, WantedSchema};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::envelope::headers;
 
 use super::existence::watermarks;
 use super::reader::RangeReader;

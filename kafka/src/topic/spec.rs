@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use walbraid_schemas::SnapshotSettings;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 
 /// The size limit of the side topics, which is Kafka's default.
 pub(crate) const SIDE_MESSAGE_BYTES_MAX: &str = "1048588";

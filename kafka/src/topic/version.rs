@@ -1,8 +1,8 @@
 //! Checks the envelope version that a record of the main topic declares.
 
 use rdkafka::message::{BorrowedMessage, Message};
-use walbraid_schemas::envelope::Version;
-use walbraid_schemas::{Stop, headers};
+use walbraid_schemas::envelope::{Version, headers};
+use walbraid_schemas::Stop;
 
 use crate::client::read_headers;
 

@@ -27,14 +27,14 @@
 //!   first change that uses it.
 //! - A commit has the same LSN and time as its begin.
 
-pub(crate) mod event;
+pub mod event;
 pub mod kept;
-mod message;
-mod preview;
-mod sealed;
-mod streamed;
-pub(crate) mod streams;
-mod two_phase;
+pub mod message;
+pub mod preview;
+pub mod sealed;
+pub mod streamed;
+pub mod streams;
+pub mod two_phase;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

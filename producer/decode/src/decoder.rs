@@ -21,9 +21,9 @@
 //! the relation again before the next row. The newest description is therefore valid, wherever it
 //! arrived.
 
-pub(crate) mod relation;
-pub(crate) mod relations;
-pub(crate) mod type_names;
+pub mod relation;
+pub mod relations;
+pub mod type_names;
 
 use std::sync::Arc;
 

@@ -78,7 +78,7 @@ impl Encoder {
     /// Like [`Encoder::new`], and leaves room in each record for its lane information.
     pub fn for_lanes(record_bytes_max: usize) -> Self {
         let mut encoder = Self::new(record_bytes_max);
-        encoder.record_bytes_max -= walbraid_schemas::lanes::INFO_BYTES_MAX;
+        encoder.record_bytes_max -= walbraid_schemas::envelope::lanes::INFO_BYTES_MAX;
         encoder
     }
 

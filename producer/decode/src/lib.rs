@@ -25,7 +25,7 @@ pub mod assembler;
 pub mod decoder;
 pub mod encoder;
 pub mod error;
-mod pgoutput;
+pub mod pgoutput;
 pub mod route;
 
 pub use assembler::Assembler;

@@ -1,7 +1,7 @@
 //! Parses and writes single pgoutput messages.
 
-pub(crate) mod cursor;
-pub(crate) mod message;
-pub(crate) mod parse;
-pub(crate) mod tuple;
-pub(crate) mod write;
+pub mod cursor;
+pub mod message;
+pub mod parse;
+pub mod tuple;
+pub mod write;

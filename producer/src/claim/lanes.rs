@@ -9,8 +9,9 @@
 //! crashed producer starts the added lanes at the same LSN.
 
 use walbraid_schemas::envelope::{NO_CLAIM, Version};
-use walbraid_schemas::lanes::Layout;
-use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Stop, StopKind, chain, fingerprint};
+use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Stop, StopKind, chain};
+use walbraid_schemas::avro::fingerprint;
 
 use crate::claim::plan::{self, ClaimPlan};
 use crate::claim::session::WalsenderSession;

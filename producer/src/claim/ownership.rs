@@ -8,7 +8,8 @@
 //! The hash covers the *names* of the publications, not their tables: what a publication holds
 //! changes with the WAL itself, the same for every reader of it. The order of names says nothing.
 
-use walbraid_schemas::{Claim, Lsn, fingerprint};
+use walbraid_schemas::{Claim, Lsn};
+use walbraid_schemas::avro::fingerprint;
 
 use crate::config::Publisher;
 

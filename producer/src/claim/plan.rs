@@ -7,7 +7,7 @@
 //! LSN. Otherwise the producer first *drains*: it keeps the old rules until it can close the lanes.
 
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::lanes::{Layout, Rules};
+use walbraid_schemas::envelope::lanes::{Layout, Rules};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::claim::steps::{ClaimPreflight, ClaimSteps};

@@ -60,7 +60,7 @@ pub(crate) async fn take<T>(
 async fn is_there(config: &Config) -> bool {
     !matches!(
         topic::look(&config.kafka).await,
-        Ok(None) | Err(ProducerFailure::Definite(_) | ProducerFailure::RefusedLogin(_))
+        Ok(None) | Err(ProducerFailure::Definite(_))
     )
 }
 

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::Streaming;
-use walbraid_schemas::backoff::Attempts;
+use walbraid_schemas::process::backoff::Attempts;
 use walbraid_schemas::{Claim, Lsn, Stop, StopKind};
 use walbraid_wire::replication::{self, OriginFilter, ReplicationOptions, SystemIdentity};
 use walbraid_wire::{Error, Sql, SqlState};

@@ -6,8 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use walbraid_schemas::lanes::Layout;
-use walbraid_schemas::notice::LaneStop;
+use walbraid_schemas::envelope::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Sql;
 use walbraid_wire::replication::SystemIdentity;
@@ -30,20 +29,7 @@ const REREADS: u32 = 6;
 const REREAD_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a producer would refuse slot and log, if it would. Fails when one of them cannot be asked.
-pub async fn look(config: &Config) -> Result<Option<Stop>, Stop> {
-    look_with_options(config, &Options::default()).await
-}
-
-/// Like [`look`], for a producer that would run with `options`.
-pub async fn look_with_options(config: &Config, options: &Options) -> Result<Option<Stop>, Stop> {
-    Ok(look_with_remedy(config, options).await?.map(Stop::from))
-}
-
-/// Like [`look_with_options`], and a refusal has its remedy.
-pub async fn look_with_remedy(
-    config: &Config,
-    options: &Options,
-) -> Result<Option<LaneStop>, Stop> {
+pub async fn look(config: &Config, options: &Options) -> Result<Option<Stop>, Stop> {
     let reader = LaneReader::new(&config.kafka)?;
     let looked = compare(config, options, &reader).await;
     reader.close().await;
@@ -206,9 +192,7 @@ impl SlotPosition<'_> {
             };
             let mut location = position.locate(&reader, &before, offsets.end).await;
             if let Err(
-                ProducerFailure::Definite(stop)
-                | ProducerFailure::RefusedLogin(stop)
-                | ProducerFailure::StreamLost(stop),
+                ProducerFailure::Definite(stop),
             ) = &mut location
                 && lane > 0
             {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::lanes::LANES_MAX;
-use walbraid_schemas::notice::Remedy;
+use walbraid_schemas::envelope::lanes::LANES_MAX;
+use walbraid_schemas::error::{Notice, Remedy};
 use walbraid_schemas::{Claim, Lsn, Stop, StopKind, chain};
 
 use crate::claim::ownership::Claimant;
@@ -238,7 +238,7 @@ impl ClaimSteps<'_> {
         &self,
         preflight: &ClaimPreflight,
         claimed: Option<AcknowledgedClaim>,
-        (stop, remedy): (&Stop, Remedy),
+        stop: &Stop,
     ) {
         let before = &preflight.before;
         let is_claimed =
@@ -253,19 +253,20 @@ impl ClaimSteps<'_> {
             last.slot != own.slot || own.publications.iter().any(is_new)
         };
         let is_mistyped = claimed.is_none() && before.claim.as_ref().is_some_and(is_other_source);
-        let remedy = if is_mistyped { Remedy::Other } else { remedy };
+        let mut notice = Notice::from(stop);
+if is_mistyped { notice.remedy = Remedy::Other; }
         let (number, writer_config) = match claimed {
             Some(claimed) => (claimed.number, claimed.writer_config),
             None => (before.claim_offset, self.previous_writer_config(before)),
         };
         if let Ok(writer) = self.writer(&preflight.topic) {
-            notice::write(&writer_config, writer, number, stop, remedy).await;
+            notice::write(&writer_config, writer, number, notice).await;
         }
     }
 
     /// The same where the preflight failed: only the lane itself is needed to tell it something,
     /// and it says under which schema.
-    pub(crate) async fn leave_word(&self, (stop, remedy): (&Stop, Remedy)) {
+    pub(crate) async fn leave_word(&self, stop: &Stop) {
         if !notice::concerns_lane(stop.kind, true) {
             return;
         }
@@ -280,7 +281,7 @@ impl ClaimSteps<'_> {
             let layout = tokio::time::timeout(notice::TIME, survey::layout(&self.config.kafka));
             let mut writer_config = self.previous_writer_config(&before);
             writer_config.layout = layout.await.ok().and_then(Result::ok).flatten();
-            notice::write(&writer_config, writer, before.claim_offset, stop, remedy).await;
+            notice::write(&writer_config, writer, before.claim_offset, stop.into()).await;
         }
     }
 

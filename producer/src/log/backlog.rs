@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::route::LaneTail;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
-use walbraid_schemas::lanes::{LaneInfo, Layout, TrackedKey};
-use walbraid_schemas::schema_copy::Collector;
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout, TrackedKey};
+use walbraid_schemas::envelope::schema_copy::Collector;
 use walbraid_schemas::{Body, Change, Lsn, Part};
 
 use crate::config::Kafka;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
 use walbraid_schemas::envelope::{self, NO_CLAIM};
-use walbraid_schemas::lanes::Rules;
+use walbraid_schemas::envelope::lanes::Rules;
 use walbraid_schemas::{Body, Claim, Stop, StopKind};
 
 use crate::error::ProducerFailure;

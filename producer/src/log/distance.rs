@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use rdkafka::admin::{AdminOptions, ResourceSpecifier};
 use rdkafka::consumer::Consumer;
 use rdkafka::metadata::Metadata;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use crate::config::{Kafka, Limits};
 use crate::log::properties::BATCH_BYTES_MAX;
@@ -168,7 +168,7 @@ fn judge_batches(
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::finding::Standing;
+    use walbraid_schemas::error::finding::Standing;
 
     use super::*;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::schema_copy::{self, COMPLETE_HEADER, Collector};
+use walbraid_schemas::envelope::schema_copy::{self, COMPLETE_HEADER, Collector};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Body, Incarnation, Table, TableRef};
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use walbraid_schemas::envelope::{NO_CLAIM, Version};
-use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::envelope::lanes::Layout;
 use walbraid_schemas::{Body, Claim, Incarnation, Lsn, Stop};
 
 use crate::config::{Config, Kafka, Options};
@@ -115,7 +115,7 @@ pub(crate) async fn until_requested(
                 None => own.insert(LaneReader::new(kafka)?.within(POLL)),
             };
             let mut ends = Vec::new();
-            for lane in lanes..partitions.min(walbraid_schemas::lanes::LANES_MAX) {
+            for lane in lanes..partitions.min(walbraid_schemas::envelope::lanes::LANES_MAX) {
                 ends.push(reader.for_lane(lane, None).offsets().await?.end);
             }
             if ends == seen {

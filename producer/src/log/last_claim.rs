@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::notice::SET_UP_OR_RESYNC;
+use walbraid_schemas::error::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 
 use crate::config::{Config, Kafka, ResumePoint, ResumeSource};

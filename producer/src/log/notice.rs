@@ -9,8 +9,9 @@
 use std::time::Duration;
 
 use walbraid_kafka::client::read_headers;
-use walbraid_schemas::notice::Remedy;
-use walbraid_schemas::{Body, Notice, Stop, StopKind, headers};
+use walbraid_schemas::error::Remedy;
+use walbraid_schemas::{Body, Notice, Stop, StopKind};
+use walbraid_schemas::envelope::headers;
 
 use crate::config::Kafka;
 use crate::log::publish::KafkaWriter;
@@ -42,12 +43,10 @@ pub(crate) async fn write(
     writer_config: &WriterConfig,
     mut writer: KafkaWriter,
     claim_offset: i64,
-    stop: &Stop,
-    remedy: Remedy,
+    notice: Notice,
 ) {
-    let envelope = record::plain(writer_config, claim_offset, Body::Notice(stop.into()));
-    let mut records = [writer_config.address(0, envelope)];
-    records[0].remedy = Some(remedy);
+    let envelope = record::plain(writer_config, claim_offset, Body::Notice(notice));
+    let records = [writer_config.address(0, envelope)];
     let written = record::write_all(writer_config, &mut writer, &records, false);
     match tokio::time::timeout(TIME, written).await {
         Ok(Ok(_)) => {}
@@ -61,11 +60,11 @@ pub(crate) async fn write(
 pub async fn read_remedy(kafka: &Kafka, offset: i64, notice: Notice) -> Result<Remedy, Stop> {
     let reader = LaneReader::new(kafka)?;
     let range = [(kafka.lane, offset..offset + 1)];
-    let read = reader.read_records(range.into(), Remedy::Other, move |remedy, record| {
+    let read = reader.read_records(range.into(), notice, |notice, record| {
         let header = read_headers(record).find(|(name, _)| *name == headers::REMEDY);
-        *remedy = Remedy::of_notice(&notice, header.map(|(_, value)| value));
+        notice.read_remedy_header(header.map(|(_, value)| value));
     });
-    let remedy = read.await;
+    let notice = read.await;
     reader.close().await;
-    Ok(remedy?)
+    Ok(notice?.remedy)
 }

@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 
-use walbraid_schemas::{Body, Envelope, Incarnation, headers};
+use walbraid_schemas::{Body, Envelope, Incarnation};
+use walbraid_schemas::envelope::headers;
 
 /// What a sample of records shows about one incarnation.
 #[derive(Debug)]

@@ -19,9 +19,9 @@ use rdkafka::message::{BorrowedMessage, Message};
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::{RangeReader, watermarks};
-use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::notice::LaneStop;
-use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame};
+use walbraid_schemas::envelope::lanes::LaneInfo;
+use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope};
+use walbraid_schemas::avro::frame;
 
 use crate::config::Kafka;
 use crate::error::{self, ProducerFailure};
@@ -131,20 +131,11 @@ pub async fn inspect(kafka: &Kafka) -> Result<LaneEnd, Stop> {
 
 /// Looks at the end of the lane; Kafka has so long for each answer.
 pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd, Stop> {
-    Ok(read_end(kafka, patience).await?)
-}
-
-/// Like [`inspect`], and an error has its remedy.
-pub async fn inspect_with_remedy(kafka: &Kafka) -> Result<LaneEnd, LaneStop> {
-    Ok(read_end(kafka, READ_TIMEOUT).await?)
-}
-
-async fn read_end(kafka: &Kafka, patience: Duration) -> Result<LaneEnd, ProducerFailure> {
     let mut reader = LaneReader::new(kafka)?;
     reader.patience = patience;
     let end = reader.end().await;
     reader.close().await;
-    end
+    Ok(end?)
 }
 
 impl LaneReader {

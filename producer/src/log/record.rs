@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::{Header, OwnedHeaders};
-use walbraid_schemas::lanes::{LaneInfo, Layout};
-use walbraid_schemas::notice::Remedy;
-use walbraid_schemas::{
-    Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Stop, StopKind, envelope, frame, headers,
-};
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
+use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Stop, StopKind};
+use walbraid_schemas::envelope::{self, headers};
+use walbraid_schemas::avro::frame;
 
 use crate::config::Config;
 use crate::error::{self, ProducerFailure};
@@ -49,8 +48,6 @@ pub(crate) struct AddressedRecord {
     pub lane: u32,
     pub envelope: Envelope,
     pub info: Option<LaneInfo>,
-    /// Set for a notice.
-    pub remedy: Option<Remedy>,
     /// Set for a heartbeat with an inventory delta: the id of the schema of envelope version 3.
     pub delta_schema_id: Option<i32>,
 }
@@ -100,7 +97,6 @@ impl WriterConfig {
             lane,
             envelope,
             info,
-            remedy: None,
             delta_schema_id: None,
         }
     }
@@ -252,8 +248,8 @@ pub(crate) fn headers_of(record: &AddressedRecord) -> OwnedHeaders {
     if let Some(version) = version {
         add(headers::VERSION, version.number().to_string().as_bytes());
     }
-    if let Some(remedy) = record.remedy {
-        add(headers::REMEDY, remedy.name().as_bytes());
+    if let Body::Notice(notice) = &record.envelope.body {
+        add(headers::REMEDY, notice.remedy.name().as_bytes());
     }
     all.unwrap_or_default()
 }

@@ -15,9 +15,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{
-    Stop, StopKind, Table, TableRef, envelope, fingerprint, names, schema_copy,
-};
+use walbraid_schemas::{Stop, StopKind, Table, TableRef};
+use walbraid_schemas::envelope::{self, schema_copy};
+use walbraid_schemas::avro::{fingerprint, names};
 
 use crate::config::Config;
 use crate::error::ProducerFailure;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use walbraid_schemas::chain::{Tail, TailStep};
-use walbraid_schemas::lanes::{LANES_MAX, Layout, Rules};
+use walbraid_schemas::envelope::lanes::{LANES_MAX, Layout, Rules};
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::Kafka;

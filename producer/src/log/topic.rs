@@ -20,13 +20,12 @@ use walbraid_kafka::topic::{
     TopicResponse, TopicSpec, await_propagation, delete, fetch_layout, find_twice,
     normalize_refusal,
 };
-use walbraid_schemas::finding::{CheckId, Finding};
-use walbraid_schemas::notice::SET_UP_OR_RESYNC;
+use walbraid_schemas::error::finding::{CheckId, Finding};
+use walbraid_schemas::error::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
 use crate::error::{self, ProducerFailure, TopicOperation};
-use crate::finding as released;
 use crate::log::properties::{self, BATCH_BYTES_MAX, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -312,13 +311,8 @@ pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
     }
 }
 
-/// What is to be said about the topic before a producer runs.
-pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<released::Finding> {
-    Vec::from_iter(check(topic, kafka, limits).into_iter().map(Into::into))
-}
-
-/// The same as [`findings`], with their check ids.
-pub(crate) fn check(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
+/// Checks the topic before a producer runs.
+pub fn check(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
     let mut findings = vec![CheckId::Topic.report(unfit_to_grow(topic, kafka, limits))];
     let Some(topic) = topic else {
         return findings;

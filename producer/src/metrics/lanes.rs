@@ -3,7 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::metric_set;
 
 type ByLane = Family<[(&'static str, u64); 1], Counter>;
@@ -31,7 +31,7 @@ impl ProducerLaneMetrics {
     /// Creates the series that are exposed before anything is counted.
     pub(super) fn create_series(&self) {
         self.of_lane(0);
-        for cause in walbraid_schemas::lanes::Cause::ALL {
+        for cause in walbraid_schemas::envelope::lanes::Cause::ALL {
             drop(self.dependencies.get_or_create(&[("cause", cause.name())]));
         }
     }

@@ -7,7 +7,7 @@
 //! The exception is the WAL before the start position. The server decodes that again, and cannot
 //! stream it. Its size and the age of the slot's `catalog_xmin` each limit its subtransactions.
 
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 /// One megabyte holds about 7,500 subtransactions of one small row.
 const REREAD_XIDS_PER_MB: u32 = 5_000;

@@ -11,8 +11,9 @@
 
 use tokio_postgres::Client;
 use walbraid_decode::Streaming;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Lsn, Stop, StopKind, quote};
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Error;
 
 use crate::{config, error};

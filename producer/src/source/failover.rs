@@ -7,7 +7,7 @@ pub(crate) mod protection;
 
 use std::time::Duration;
 
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_wire::{Error, Sql};
 
 use self::protection::FailoverProtection;

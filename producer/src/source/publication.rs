@@ -6,6 +6,7 @@
 
 use tokio_postgres::Client;
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
+use walbraid_schemas::error::Remedy;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, fetch_listing};
 
@@ -103,7 +104,7 @@ pub(crate) fn misses_one(names: &[String], stop: &Stop) -> bool {
 
 /// Whether a claim ended with such a stop.
 pub(crate) fn is_missed(names: &[String], failure: &ProducerFailure) -> bool {
-    let missed = |stop: &Stop| stop.kind == StopKind::Publication && misses_one(names, stop);
+    let missed = |stop: &Stop| stop.kind == StopKind::Publication && stop.facts.remedy == Remedy::Other && misses_one(names, stop);
     matches!(failure, ProducerFailure::Definite(stop) if missed(stop))
 }
 
@@ -131,7 +132,7 @@ pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) ->
         )),
         Err(_) => return stop.into(),
     };
-    ProducerFailure::StreamLost(explained)
+    explained.with_remedy(Remedy::RecreateStream).into()
 }
 
 /// The list is read through the row as JSON: 14 has none.

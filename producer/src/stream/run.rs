@@ -35,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sequences::SequenceBatch;
+use walbraid_schemas::envelope::sequences::SequenceBatch;
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, XLogData};
 

@@ -21,8 +21,9 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
-use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind, headers};
+use walbraid_schemas::envelope::lanes::LaneInfo;
+use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind};
+use walbraid_schemas::envelope::headers;
 
 use crate::error::{self, ProducerFailure};
 use crate::log::claim_copy::ClaimCopySchedule;
@@ -480,7 +481,6 @@ impl ClaimedLanes {
             lane,
             envelope,
             info,
-            remedy: None,
             delta_schema_id: None,
         }
     }

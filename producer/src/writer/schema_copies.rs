@@ -10,7 +10,8 @@ use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
-use walbraid_schemas::{TableRef, schema_copy};
+use walbraid_schemas::TableRef;
+use walbraid_schemas::envelope::schema_copy;
 
 use crate::log::earlier_copies::SchemaTexts;
 

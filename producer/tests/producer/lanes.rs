@@ -4,7 +4,7 @@ mod long;
 mod stream;
 
 use walbraid_producer::log::reader;
-use walbraid_schemas::lanes::Cause;
+use walbraid_schemas::envelope::lanes::Cause;
 
 use self::stream::{Link, Stream};
 use crate::place::insert;

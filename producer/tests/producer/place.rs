@@ -13,9 +13,8 @@ use walbraid_producer::{Config, Options, config, first_heartbeat_with_options};
 use walbraid_producer::source::slot;
 use walbraid_producer::log::topic;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
-use walbraid_schemas::{
-    Body, Change, Envelope, Incarnation, LinkKind, Lsn, Part, Stop, envelope, frame,
-};
+use walbraid_schemas::{Body, Change, Envelope, Incarnation, LinkKind, Lsn, Part, Stop, envelope};
+use walbraid_schemas::avro::frame;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;

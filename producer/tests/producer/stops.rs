@@ -1,7 +1,8 @@
 //! What a person must mend: each has a name of its own.
 
-use walbraid_producer::{Config, Finding, Standing};
-use walbraid_producer::admin::check;
+use walbraid_producer::{Config, Finding};
+use walbraid_schemas::error::finding::Standing;
+use walbraid_producer::command::check;
 use walbraid_producer::source::{facts, slot};
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::topic;

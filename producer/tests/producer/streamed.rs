@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use walbraid_producer::config::Streaming;
-use walbraid_producer::Standing;
-use walbraid_producer::admin::check;
+use walbraid_schemas::error::finding::Standing;
+use walbraid_producer::command::check;
 use walbraid_schemas::{Body, LinkKind, Stop, StopKind};
 use walbraid_tests::front::Front;
 use walbraid_tests::session::Session;

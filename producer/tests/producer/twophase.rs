@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use walbraid_producer::Standing;
-use walbraid_producer::admin::check;
+use walbraid_schemas::error::finding::Standing;
+use walbraid_producer::command::check;
 use walbraid_schemas::{Body, LinkKind, Lsn};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;

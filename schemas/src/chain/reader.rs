@@ -9,7 +9,7 @@ use super::refusal::{self, Refusal};
 use super::{Nothing, Position, Side, Start, Step, Verdict};
 use crate::envelope::{Body, Claim, Envelope, LinkKind, NO_CLAIM, Part};
 use crate::lsn::Lsn;
-use crate::notice::Stop;
+use crate::error::Stop;
 
 /// Reads a lane: records in, links out.
 #[derive(Clone, Debug)]

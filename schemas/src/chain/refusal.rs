@@ -4,7 +4,7 @@ use super::Position;
 use crate::envelope::{Envelope, Part};
 use crate::incarnation::Incarnation;
 use crate::lsn::Lsn;
-use crate::notice::{RECREATE_STREAM, Stop, StopKind};
+use crate::error::{RECREATE_STREAM, Stop, StopKind};
 
 /// A reader does not go on.
 pub(super) enum Refusal {

@@ -2,7 +2,7 @@
 
 use super::Position;
 use crate::lsn::Lsn;
-use crate::notice::Stop;
+use crate::error::Stop;
 
 /// Where a reader is put before its first record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::writer::write_change;
 use super::{Change, EncodeError, OldKind};
-use crate::varint;
+use crate::avro::varint;
 
 /// What has fewer bytes is copied: that costs less than a piece of its own.
 pub const SHARED_BYTES_MIN: usize = 64 * 1024;
@@ -162,7 +162,7 @@ impl ChangeWriter {
 mod tests {
     use super::super::{OldKind, OldTuple};
     use super::*;
-    use crate::datum::write_bytes;
+    use crate::avro::datum::write_bytes;
 
     #[test]
     fn rows_in_pieces_make_the_same_datum() {

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::reader::{read_change, read_envelope};
 use super::writer::write_envelope;
 use super::{Change, DecodeError, Envelope, Version};
-use crate::datum::DatumReader;
-use crate::lanes::{self, LaneInfo};
+use crate::avro::datum::DatumReader;
+use crate::envelope::lanes::{self, LaneInfo};
 
 /// The envelope's Avro schema, as it is registered under `<topic>-value`.
 pub const SCHEMA: &str = include_str!("../../avsc/envelope.avsc");

@@ -8,9 +8,10 @@ use super::{
     Body, Change, Claim, DecodeError, Envelope, Fragment, Heartbeat, LinkKind, OldKind, OldTuple,
     Origin, Part, TableRef,
 };
-use crate::datum::DatumReader;
+use crate::avro::datum::DatumReader;
 use crate::incarnation::Incarnation;
-use crate::notice::Notice;
+use crate::error::stored_text::read_remedy;
+use crate::error::{Notice, Remedy};
 
 /// In the order of the Avro enum.
 const LINK_KINDS: &[LinkKind] = &[
@@ -37,12 +38,17 @@ pub(super) fn read_envelope(
         body: match input.long()? {
             0 => Body::Claim(read_claim(input)?),
             1 => Body::Heartbeat(Heartbeat {}),
-            2 => Body::Notice(Notice {
+            2 => {
+let mut notice = Notice {
                 kind: input.string()?,
                 message: input.string()?,
                 detail: input.optional(DatumReader::string)?,
                 hint: input.optional(DatumReader::string)?,
-            }),
+            remedy: Remedy::Other,
+};
+notice.remedy = read_remedy(notice.hint.as_deref());
+Body::Notice(notice)
+}
             3 => Body::Part(read_part(input, datum)?),
             _ => return Err(input.expected("a known kind of record")),
         },

@@ -9,7 +9,7 @@
 //! 1. Add a variant, a schema and a decoder. Never change a released one.
 //! 2. Make sure that no datum is valid in two versions with different meanings. Appending a field
 //!    or a union branch does that, because a decoder must consume every byte.
-//! 3. Write its number in the [`crate::headers::VERSION`] header, so that older readers report the
+//! 3. Write its number in the [`crate::envelope::headers::VERSION`] header, so that older readers report the
 //!    version instead of a damaged record.
 //! 4. Add `tests/golden/envelope-N.hex`.
 
@@ -17,14 +17,14 @@ use apache_avro::Schema;
 use bytes::Bytes;
 
 use super::{DecodeError, Envelope, codec};
-use crate::notice::{Stop, StopKind};
+use crate::error::{Stop, StopKind};
 
 /// A version of the envelope that this build can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     /// The first release. Its records need no version header.
     V1 = 1,
-    /// Adds [`crate::lanes::LaneInfo`]. Only streams with several lanes use it.
+    /// Adds [`crate::envelope::lanes::LaneInfo`]. Only streams with several lanes use it.
     V2 = 2,
     /// Only for a heartbeat with an [`crate::inventory::InventoryDelta`]. Earlier readers would
     /// ignore that header and miss out-of-sync marks, so the version stops them.

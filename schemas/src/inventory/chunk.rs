@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::{Inventory, InventoryDelta};
-use crate::fingerprint;
+use crate::avro::fingerprint;
 use crate::incarnation::Incarnation;
 
 /// The header of a heartbeat that carries a chunk.

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Entry, Inventory, Member, Publication, Storage, TableName};
-use crate::mark_cause::MarkCause;
+use crate::inventory::mark_cause::MarkCause;
 
 /// A change on the publisher that may have left a subscriber's table out of sync.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,6 +1,6 @@
 //! Reads and writes one entry of the map, such as `public="Billing 2.0"`.
 
-use crate::quote::identifier;
+use crate::sql::quote::identifier;
 
 /// The unquoted source and target. Spaces around a name are ignored.
 pub(super) fn parse(text: &str) -> Option<(String, String)> {

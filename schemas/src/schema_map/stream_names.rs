@@ -12,11 +12,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::{NAME_BYTES_MAX, OnPublisher, SchemaMap};
-use crate::notice::{Stop, StopKind};
-use crate::sequences::{SequenceBatch, SequenceName};
-use crate::sql_names::TableName;
+use crate::error::{Stop, StopKind};
+use crate::envelope::sequences::{SequenceBatch, SequenceName};
+use crate::sql::object_name::TableName;
 use crate::table::Table;
-use crate::{fingerprint, quote};
+use crate::avro::fingerprint;
+use crate::sql::quote;
 
 /// PostgreSQL refuses to create a schema whose name starts with `pg_`.
 const STAND_IN_PREFIX: &str = "pg_unmapped_";

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::TableFacts;
 use super::{Carrier, Column, Identity, Table};
-use crate::{fingerprint, names};
+use crate::avro::{fingerprint, names};
 
 /// The text is no schema of a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

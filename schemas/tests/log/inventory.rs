@@ -6,7 +6,8 @@ use walbraid_schemas::inventory::{
     ColumnHistory, Inventory, InventoryDelta, InventoryUpdate, Member, MemberColumn, Reassembler,
     Storage, TableName, chunks, differences,
 };
-use walbraid_schemas::{Incarnation, fingerprint};
+use walbraid_schemas::Incarnation;
+use walbraid_schemas::avro::fingerprint;
 
 use crate::random::{Random, for_seeds};
 

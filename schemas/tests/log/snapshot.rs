@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use walbraid_schemas::snapshot::{ChunkHeader, Id, Joiner, Ledger, Message, PieceKey};
+use walbraid_schemas::table_sync::{ChunkHeader, Id, Joiner, Ledger, Message, PieceKey};
 
 /// One message of each type. `R` and `C` stand for the ids of the request and the copy.
 const SAMPLES: [&str; 7] = [

@@ -8,7 +8,7 @@
 //! Which error it is stands in the SQLSTATE, and for those that share one in what the server says
 //! in every language: the name of its function, of a file.
 
-use walbraid_schemas::stop_text::name_init_script;
+use walbraid_schemas::error::name_init_script;
 
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;

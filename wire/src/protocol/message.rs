@@ -94,7 +94,6 @@ pub enum TransactionStatus {
 
 /// What a statement was, without its row count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Command {
     Begin,
     Commit,

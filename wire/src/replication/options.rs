@@ -5,7 +5,7 @@
 //! grammar, which knows double-quoted identifiers and single-quoted strings without escapes.
 
 use walbraid_schemas::Lsn;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;

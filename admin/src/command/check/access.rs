@@ -4,12 +4,12 @@ use walbraid_export::{ExportWatch, check_state_topic, check_transactions};
 use walbraid_kafka::Error;
 use walbraid_kafka::topic::{may_join, may_write};
 use walbraid_producer::log::topic;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::SetUp;
 use crate::stream::export::list_tables;
 use crate::stream::kafka_needs::findings::{SUBJECT, TestedStream};

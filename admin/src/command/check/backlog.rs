@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, stream};
 use walbraid_producer::inspect::Sample;
 use walbraid_producer::log::survey;
-use walbraid_schemas::finding::{Finding, Standing};
+use walbraid_schemas::error::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 

@@ -2,12 +2,12 @@
 
 use tokio_postgres::Row;
 use walbraid_producer::capture_status;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::publisher::capture::{
     self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT,
 };

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use walbraid_producer::inspect;
 use walbraid_producer::log::topic;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::unchecked;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use walbraid_catalog::SchemaDifference;
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 
@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::schema::ddl::catch_up::DDL_SCHEMA_VERSION;
 use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{self, Session};
 use crate::stream::stream_state::StreamState;
 

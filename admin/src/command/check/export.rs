@@ -9,9 +9,9 @@ use walbraid_export::{
     ExportConfig, ExportWatch, check_state_topic, check_topic_collisions, check_transactions,
 };
 use walbraid_kafka::topic::may_join;
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
@@ -22,7 +22,7 @@ pub(super) use self::whole_rows::HAS_TOASTED_VALUES;
 use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session;
 use crate::stream::export::{describe_marks, describe_stop, list_tables};
 

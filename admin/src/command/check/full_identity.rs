@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use walbraid_reader::config::Rules;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 
 use super::export::HAS_TOASTED_VALUES;
 use super::unchecked;
 use crate::config::Config;
-use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::publisher::identity_changes::select_published;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::Session;

@@ -1,7 +1,7 @@
 //! Reports the phase of a stream that is neither new nor active.
 
 use walbraid_schemas::StopKind;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_subscriber::store::streams::StreamEnd;
 
 use crate::stream::lifecycle::StreamPhase;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use walbraid_producer::log::topic;
 use walbraid_producer::log::unread::LaneSampler;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use crate::config::Config;
 use crate::servers::startup::refusal::PATIENCE;

@@ -1,6 +1,6 @@
 //! Warns of routing settings that match no column, since they would silently route by table.
 
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use crate::config::Config;
 use crate::servers::session;

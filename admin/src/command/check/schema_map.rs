@@ -2,7 +2,7 @@
 
 use walbraid_catalog::CatalogObject;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_subscriber::store::schema_maps;
 
 use super::{has_passed, unchecked};

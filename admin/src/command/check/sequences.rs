@@ -1,9 +1,10 @@
 //! Checks what `sequences.mode = "replicate"` needs on both servers.
 
 use walbraid_producer::{PublishedSequence, published_sequences};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::inspect::replicated_sequences;
 
 use crate::config::Config;

@@ -1,8 +1,8 @@
 //! Warns if a stream has no tables, or is larger than any that has been measured.
 
 use tokio_postgres::Row;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::quote;
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::sql::quote;
 
 use super::unchecked;
 use crate::config::Config;

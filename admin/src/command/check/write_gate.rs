@@ -1,7 +1,7 @@
 //! Says which database a switch has closed, and warns of a subscriber that is read-only otherwise.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use crate::config::Config;
 use crate::servers::session::{OrStop, Session};

@@ -10,7 +10,7 @@ use walbraid_consumer::ddl::DdlReport;
 use walbraid_reader::log::transactions::Start;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::inspect::Published;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::obstacle::CutoverObstacle;
@@ -22,7 +22,7 @@ use crate::command::wait;
 use crate::config::Config;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
-use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::session::Session;
 
 /// A transaction manager finishes a prepared transaction well within this time.
@@ -51,7 +51,7 @@ impl UnfinishedWork {
     /// Marks come before copies, so that a table that moves from one to the other is not missed.
     async fn read(config: &Config, subscriber: &Session) -> Result<Self, Stop> {
         Ok(Self {
-            marks: out_of_sync::read(subscriber, &config.stream).await?,
+            marks: marks::read(subscriber, &config.stream).await?,
             reports: reports::read(config, subscriber).await?,
             copies: CopyProgress::read_unfinished(subscriber, &config.stream).await?,
         })

@@ -20,7 +20,7 @@ pub(super) use self::plan::ExportMove;
 use super::obstacle::{CutoverObstacle, add_new};
 use super::{CutoverProcedure, exposure, readers};
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::stream::export::{describe_marks, read_status};
 
 const LSN_RESTARTS: &str = "note      events get the new server's source.lsn, which can be lower. \

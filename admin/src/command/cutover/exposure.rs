@@ -3,10 +3,11 @@
 //! The new server can publish generated columns that the old one does not. Accepting the obstacle
 //! reveals nothing, because the exporter makes the same check before a table's first event.
 
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::{ColumnFacts, QUERY, TableFacts};
-use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table, quote};
+use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table};
+use walbraid_schemas::sql::quote;
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use crate::config::Config;

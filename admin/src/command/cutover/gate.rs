@@ -6,7 +6,7 @@
 mod logins;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_subscriber::store::streams::copies::list_others;
 use walbraid_subscriber::store::{schema, streams, write_watches};
 
@@ -18,7 +18,7 @@ use crate::operator::Operator;
 use crate::operator::options::SqlServer;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::writers;
-use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::published::{ForeignSchemas, describe_search_path, locate_tables};
 use crate::servers::publisher::relations::RelationList;
 use crate::servers::session::{self, OrStop, Session};

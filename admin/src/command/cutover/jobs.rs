@@ -19,7 +19,7 @@ use super::{CutoverProcedure, gate};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::extensions::jobs::{self, JobTable};
 use crate::servers::session::Session;
 use crate::servers::write_gate::read_closure;

@@ -1,13 +1,14 @@
 //! Reports the publisher's tables whose rows the subscriber does not get.
 
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::relations::fate::RowFate;
 use crate::servers::publisher::relations::{RelationList, StoredRelation};
 use crate::servers::session::Session;

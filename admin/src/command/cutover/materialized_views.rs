@@ -6,14 +6,15 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::published::ForeignSchemas;
 use crate::servers::session::{OrStop, Session};
 

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 
 use super::obstacle::CutoverObstacle;
 use crate::config::Config;

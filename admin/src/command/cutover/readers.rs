@@ -2,7 +2,7 @@
 //!
 //! A reader is left out only if it is known to move, or to read none of the rows that move.
 
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::tracking;
 

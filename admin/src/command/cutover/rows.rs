@@ -7,7 +7,8 @@
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use walbraid_schemas::{Stop, StopKind, Table, quote};
+use walbraid_schemas::{Stop, StopKind, Table};
+use walbraid_schemas::sql::quote;
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::{CutoverProcedure, gate, unfinished};

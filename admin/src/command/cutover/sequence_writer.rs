@@ -9,10 +9,11 @@ use std::collections::HashSet;
 use futures_util::future::try_join_all;
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Error, Row};
-use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::sequences::SEQUENCE_USES;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::envelope::sequences::SEQUENCE_USES;
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::sequences::definition::SequenceDefinition;
 use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit};
 

@@ -3,17 +3,18 @@
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::{self, Deferred};
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
+use walbraid_subscriber::marks::Mark;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::session::Session;
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 
 const INVALID_INDEXES: &str = "
 SELECT n.nspname, c.relname, c.relkind = 'I'
@@ -27,7 +28,7 @@ pub(super) async fn obstacles(
     scope: &CutoverScope<'_>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let statements = table_sync::deferred(subscriber, &config.stream).await?;
-    let survey = out_of_sync::survey_marks(config, subscriber).await;
+    let survey = marks::survey_marks(config, subscriber).await;
     let describe = |one: &Deferred| {
         let remedy = match one.index {
             Some(_) => "Run `walbraid wait` while a consumer runs.",
@@ -44,7 +45,7 @@ pub(super) async fn obstacles(
 
 fn describe_mark(mark: &Mark) -> CutoverObstacle {
     if mark.kind() != MarkCause::Different {
-        return describe_finding(&out_of_sync::describe_mark(mark));
+        return describe_finding(&marks::describe_mark(mark));
     }
     // One waiver covers a difference, whichever command has found it.
     let name = quote::readable(&mark.table.schema, &mark.table.name);

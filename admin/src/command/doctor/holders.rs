@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use indicatif::HumanDuration;
 use tokio_postgres::{Client, Error, Row};
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
 use super::finding::{DoctorFinding, FindingLevel};

@@ -2,7 +2,7 @@
 
 use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::Stop;
-use walbraid_subscriber::out_of_sync::published_tables;
+use walbraid_subscriber::marks::published_tables;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::ResourceHolder;

@@ -2,7 +2,7 @@
 
 use indicatif::HumanBytes;
 use tokio_postgres::{Client, Error, Row};
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::{FEEDBACK_HINT, OLD_TRANSACTIONS, ResourceHolder};

@@ -1,7 +1,7 @@
 //! Findings about the standby that only a comparison with its primary shows.
 
 use walbraid_producer::source::standby_server;
-use walbraid_schemas::finding::{CheckId, Finding, Standing, Statement};
+use walbraid_schemas::error::finding::{CheckId, Finding, Standing, Statement};
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::server::ServerReport;

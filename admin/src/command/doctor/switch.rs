@@ -1,6 +1,6 @@
 //! Adds an unfinished switch to the subscriber's report.
 
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;

@@ -17,7 +17,7 @@ mod roles;
 mod sharing;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::schema_map::SchemaMap;
 
 pub(super) use self::sharing::name_state_role;

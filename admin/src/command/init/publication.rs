@@ -1,7 +1,7 @@
 //! The SQL that creates the publication, unless that would make the application's writes fail, and
 //! that installs the DDL capture.
 
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};

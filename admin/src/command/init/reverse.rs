@@ -6,7 +6,7 @@
 //! the database on the way back, which a restored dump of the publisher would otherwise run into.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::{identifier, literal, qualified};
+use walbraid_schemas::sql::quote::{identifier, literal, qualified};
 
 use super::request::SqlRequest;
 use super::{publication, write_gate};

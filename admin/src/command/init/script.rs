@@ -6,7 +6,7 @@ mod tests;
 
 use std::fmt::Write;
 
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_wire::ConnectOptions;
 
 use super::request::SqlRequest;

@@ -14,7 +14,7 @@
 mod remaining_export;
 
 use walbraid_producer::DROP_CAPTURE_TRIGGERS;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_subscriber::store::{ended_streams, streams};
 
 use self::remaining_export::RemainingExport;

@@ -4,7 +4,7 @@
 //! therefore leaves a SECURITY DEFINER function. One serves all streams of a database. A script
 //! that cannot create it only warns, because every other command works without it.
 
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::servers::script::{PIN_SEARCH_PATH, do_block, dollar_quote, mark_fixed_part};
 use crate::servers::write_gate::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, build_body};

@@ -2,9 +2,10 @@
 
 use walbraid_consumer::pipeline::sole::EndedCopy;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::out_of_sync;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
+use walbraid_subscriber::marks;
 use walbraid_subscriber::store::promotions::AppliedHistory;
 
 use super::history::SubscriberStream;
@@ -60,7 +61,7 @@ pub(super) async fn find_stored(
                 .excludes(&one.table.schema, &one.table.name)
     });
     let mut found = Vec::from_iter(unfinished.map(|one| describe_copy(one, ended)));
-    for mark in out_of_sync::read(sql, &config.stream).await? {
+    for mark in marks::read(sql, &config.stream).await? {
         let remedy = match mark.kind() {
             MarkCause::UnprovenClone => {
                 "Run `walbraid verify` if the publisher is running. Otherwise check its rows, and"
@@ -140,7 +141,7 @@ async fn find_unreplicated(
     let sql = &stream.sql;
     let row = sql.fetch_one(OID_COLUMNS, &[&scope.relations]).await?;
     let has_oid_column: bool = row.get("has_oid_column");
-    let is_reported = out_of_sync::publisher_has_large_objects(sql, &stream.config.stream).await?;
+    let is_reported = marks::publisher_has_large_objects(sql, &stream.config.stream).await?;
     let mut found = Vec::new();
     // The first large object can be newer than the producer's last report.
     if is_reported || has_oid_column {

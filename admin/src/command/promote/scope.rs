@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::filled_by;
 use walbraid_schemas::Stop;
-use walbraid_schemas::extensions::{SCHEDULER_RELATIONS, is_scheduler_name};
+use walbraid_schemas::sql::extensions::{SCHEDULER_RELATIONS, is_scheduler_name};
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::out_of_sync::{known_members, published_tables};
+use walbraid_subscriber::marks::{known_members, published_tables};
 
 use super::history::SubscriberStream;
 use crate::servers::extensions::jobs::JobTable;

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::sequences::SequenceName;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::envelope::sequences::SequenceName;
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::sequences::next_value::SequenceUses;
 
 use super::history::SubscriberStream;

@@ -17,8 +17,8 @@ use walbraid_subscriber::store::promotions::SealedPromotion;
 
 use super::history::SubscriberStream;
 use crate::config::Config;
-use crate::servers::copies::copy_progress::CopyProgress;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session;
 use crate::servers::startup::refusal::PATIENCE;
 use crate::text::time::{count_micros, rfc3339};

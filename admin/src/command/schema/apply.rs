@@ -11,7 +11,7 @@ use walbraid_consumer::table_sync;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::store::marks::build_migrated_sql;
 use walbraid_subscriber::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{self, Stream};
@@ -28,9 +28,9 @@ use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
 };
 use crate::schema::writers;
-use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::published::locate_tables;
-use crate::servers::subscriber::{delay, out_of_sync};
+use crate::servers::subscriber::{delay, marks};
 use crate::stream::lifecycle::{self, StreamCommand};
 
 struct ApplyCommand<'a> {
@@ -219,7 +219,7 @@ impl ApplyCommand<'_> {
             Some((executor.replicated(table), column.note("unquoted")))
         });
         let retyped = Vec::from_iter(retyped);
-        let mut found = out_of_sync::read(self.config, &self.migration.servers.subscriber).await?;
+        let mut found = marks::read(self.config, &self.migration.servers.subscriber).await?;
         found.retain(|mark| match mark.kind() {
             MarkCause::Altered => self
                 .migration

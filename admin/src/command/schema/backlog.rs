@@ -10,7 +10,7 @@ use walbraid_producer::inspect;
 use walbraid_reader::config::is_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Lsn, Stop, Table};
 use walbraid_subscriber::store::streams::{self, Stream};

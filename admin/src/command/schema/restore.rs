@@ -27,7 +27,7 @@ use crate::operator::Operator;
 use crate::operator::options::ResyncArgs;
 use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison, SchemaPosition};
-use crate::servers::copies::copy_targets::{list, missing};
+use crate::servers::table_sync::copy_targets::{list, missing};
 use crate::servers::subscriber::fan_out;
 use crate::stream::recovery::RestoredSchema;
 use crate::text::{count_of, printable};

@@ -5,13 +5,13 @@
 
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
-use walbraid_schemas::finding::{Finding, Statement};
+use walbraid_schemas::error::finding::{Finding, Statement};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, VERSION};
 use walbraid_subscriber::store::schema_maps::SchemaClaim;
 use walbraid_subscriber::store::streams::{self, Stream};
 
-use super::{SetupRun, copy};
+use super::{SetupRun, table_sync};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::schema::schema_map::SchemaMapSurvey;
@@ -112,7 +112,7 @@ impl SetupRun<'_> {
         };
         let is_half = !is_ready && slot.confirmed_flush_lsn == Some(stream.start_lsn);
         if is_half || self.copy.is_some() && !adopts {
-            return Err(copy::too_late(name, is_half));
+            return Err(table_sync::too_late(name, is_half));
         }
         // Without a new copy, neither the slot's position nor a new one is known to fit the rows.
         if adopts && self.copy.is_none() && !self.copies_through_kafka() {

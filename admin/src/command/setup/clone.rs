@@ -28,8 +28,8 @@ use super::join::BEGIN;
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun, export};
 use crate::operator::Operator;
-use crate::servers::copies::copy_targets;
-use crate::servers::subscriber::{self, conflicts, fan_out, out_of_sync};
+use crate::servers::table_sync::copy_targets;
+use crate::servers::subscriber::{self, conflicts, fan_out, marks};
 use crate::stream::pending_clone::{self, AwaitedClone};
 
 /// The members that have been changed since the clone's recovery, which resets the counters.
@@ -135,7 +135,7 @@ impl SetupRun<'_> {
         clone.run(BEGIN).await?;
         let had_capture = inherited::remove_capture(clone).await?;
         walbraid_subscriber::conflicts::mark_copied(clone, &stream.name).await?;
-        walbraid_subscriber::out_of_sync::set_baseline(clone, &stream.name, plan.baseline).await?;
+        walbraid_subscriber::marks::set_baseline(clone, &stream.name, plan.baseline).await?;
         clones::mark_tables(clone, &stream.name, &doubted, reason).await?;
         local::start(clone, stream, &plan.positions).await?;
         clone.run("COMMIT").await?;
@@ -202,7 +202,7 @@ impl SetupRun<'_> {
             .await?;
         (stream.incarnation, stream.start_lsn) = (incarnation, start.lsn);
         let (positions, inherited_xids) = locator.find_lane_positions(incarnation, start).await?;
-        let present = out_of_sync::inventory(config).await?;
+        let present = marks::inventory(config).await?;
         Ok(ClonePlan {
             stream,
             producer_stream,

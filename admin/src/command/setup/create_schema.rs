@@ -32,7 +32,7 @@ use super::{SetupProgress, SetupRun};
 use crate::operator::Operator;
 use crate::operator::options::SchemaExtent;
 use crate::schema::schema_diff::{SchemaComparer, SchemaPosition};
-use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::extensions::{access, grants};
 use crate::servers::session::{self, Session};
 

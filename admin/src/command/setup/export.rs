@@ -3,7 +3,7 @@
 //! Such an export is the stream's `founder`. If the slot already serves the topic, it joins them.
 
 use walbraid_export::{ExportConfig, check_state_topic, check_topic_collisions, create_export};
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::growth;
 use walbraid_schemas::schema_map::OnPublisher;
@@ -16,7 +16,7 @@ use super::source::SourceSetup;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::SetupArgs;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out;
 use crate::stream::export::{list_tables, roster_id};
@@ -74,7 +74,7 @@ pub(super) async fn create_topics(config: &Config, made: &mut SetupProgress) -> 
 /// Fails if the slot has passed the topic's end, as after a return to a former cluster.
 async fn refuse_stale_topic(config: &Config) -> Result<(), Stop> {
     let producer = &config.producer;
-    let refusal = slot_position::look_with_options(producer, &config.producer_options).await?;
+    let refusal = slot_position::look(producer, &config.producer_options).await?;
     let Some(stop) = refusal.filter(|stop| stop.kind == StopKind::SlotAheadOfLog) else {
         return Ok(());
     };

@@ -5,7 +5,7 @@
 //! be repeated or torn down.
 
 use uuid::Uuid;
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::join;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot::Slot;

@@ -9,7 +9,7 @@ use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun};
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::published::locate_tables;
 use crate::servers::session::OrStop;
 

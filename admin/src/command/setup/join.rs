@@ -14,7 +14,7 @@ use walbraid_subscriber::store::streams::Stream;
 use super::create_schema::SchemaCreation;
 use super::{SetupProgress, SetupRun};
 use crate::servers::subscriber::fan_out::{self, JoinableStream};
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 
 pub(super) const BEGIN: &str = "BEGIN; SET LOCAL synchronous_commit = on";
 
@@ -104,9 +104,9 @@ impl SetupRun<'_> {
         subscriber.run(BEGIN).await?;
         // A subscriber that replays the topic takes the first inventory in it as its baseline.
         if self.copies_through_kafka() && !self.can_start_at_schema() {
-            let inventory = out_of_sync::inventory(config).await?;
+            let inventory = marks::inventory(config).await?;
             self.request_copies(&inventory, made).await?;
-            walbraid_subscriber::out_of_sync::set_baseline(subscriber, &stream.name, inventory)
+            walbraid_subscriber::marks::set_baseline(subscriber, &stream.name, inventory)
                 .await?;
         }
         local::start(subscriber, &stream, &joinable.positions).await?;

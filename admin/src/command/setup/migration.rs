@@ -2,12 +2,12 @@
 
 use walbraid_producer::source::facts;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use super::SetupRun;
 use super::before::report_warning;
 use crate::operator::Operator;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::relations::{RelationList, gaps};
 use crate::servers::session::OrStop;
 use crate::servers::subscriber::locale::LocaleComparison;

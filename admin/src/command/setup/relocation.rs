@@ -9,13 +9,13 @@
 
 mod decision;
 
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::hints::BEGIN_ANEW;
 use walbraid_producer::join;
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::{Lsn, Stop, StopKind, headers};
+use walbraid_schemas::envelope::{NO_CLAIM, headers};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::database::holder;
 use walbraid_subscriber::store::lanes::{recovery, relocation};
 use walbraid_subscriber::store::streams::{self, Stream};
@@ -26,7 +26,7 @@ use super::join::BEGIN;
 use super::{SetupProgress, SetupRun};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session::OrStop;
 use crate::servers::subscriber::{fan_out, location};
 use crate::stream::recovery::export_loss;

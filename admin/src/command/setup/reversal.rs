@@ -27,7 +27,7 @@ use crate::operator::Operator;
 use crate::operator::options::SetupArgs;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::resume;
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -66,8 +66,8 @@ fn limit_slot_wait(configured_ms: u32, timeout: Duration) -> u32 {
 /// Replaces the baseline of a prepared stream. No migration may lie between it and the start.
 pub(crate) async fn renew_baseline(config: &Config) -> Result<(), Stop> {
     let subscriber = session::subscriber(config, APPLICATION).await?;
-    let (stream, inventory) = (&config.stream, out_of_sync::inventory(config).await?);
-    Ok(walbraid_subscriber::out_of_sync::set_baseline(&subscriber, stream, inventory).await?)
+    let (stream, inventory) = (&config.stream, marks::inventory(config).await?);
+    Ok(walbraid_subscriber::marks::set_baseline(&subscriber, stream, inventory).await?)
 }
 
 /// The position of the slot of `owner`, a prepared stream. Fails if the slot has been lost.
@@ -115,7 +115,7 @@ pub(crate) async fn finish(
         Box::pin(setup.start_at(stream, start, &mut made)).await?;
     }
     let options = resume::producer_options(config);
-    Box::pin(slot_position::look_with_options(&config.producer, &options)).await
+    Box::pin(slot_position::look(&config.producer, &options)).await
 }
 
 /// Like [`finish`], for a moved export whose state has been handed over.
@@ -146,7 +146,7 @@ pub(crate) async fn finish_export(
             .first_heartbeat(incarnation, start, &mut made)
             .await?;
     }
-    Box::pin(slot_position::look_with_options(
+    Box::pin(slot_position::look(
         &config.producer,
         &config.producer_options,
     ))

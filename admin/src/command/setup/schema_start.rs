@@ -6,7 +6,7 @@
 
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::out_of_sync::set_baseline;
+use walbraid_subscriber::marks::set_baseline;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::create_schema::SchemaCreation;
@@ -15,7 +15,7 @@ use super::{SetupProgress, SetupRun};
 use crate::schema::version::{SchemaVersion, WatchedSchemas};
 use crate::servers::publisher::scope::PublishedScope;
 use crate::servers::session::OrStop;
-use crate::servers::subscriber::{fan_out, out_of_sync};
+use crate::servers::subscriber::{fan_out, marks};
 
 impl SetupRun<'_> {
     /// In two-way replication, each transaction must compete with the other nodes' writes.
@@ -97,7 +97,7 @@ impl SetupRun<'_> {
         }
         let lsn = lsn.unwrap_or_default().max(first_lsn);
         fan_out::refuse_prepared_ddl(self.publisher).await?;
-        let inventory = out_of_sync::inventory(self.config).await?;
+        let inventory = marks::inventory(self.config).await?;
         Box::pin(self.create_schema(Some(plan), made)).await?;
         self.request_tables(plan.servers.published.tables.clone(), made)
             .await?;

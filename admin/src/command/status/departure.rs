@@ -3,7 +3,7 @@
 //! It reads only what every role can: the stream's role has no privilege on another stream's state.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_subscriber::database::fence::LOCK_CLASS;
 use walbraid_subscriber::store::lanes::reason::Reason;
 

@@ -8,7 +8,7 @@ use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
-use crate::servers::copies::copy_targets::count;
+use crate::servers::table_sync::copy_targets::count;
 use crate::stream::export::{describe_end, describe_marks, describe_stop};
 use crate::text::time::rfc3339;
 

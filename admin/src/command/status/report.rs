@@ -16,7 +16,7 @@ use super::retention::RetentionReport;
 use super::silence::ProducerLag;
 use super::standby::StandbyReport;
 use super::verdict::StreamVerdict;
-use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
+use super::{PublisherStatus, SubscriberStatus, table_sync, marks};
 use crate::config::{Config, StreamServers};
 use crate::schema::ddl::reports;
 use crate::schema::ddl::running::RunningSchemaChange;
@@ -194,11 +194,11 @@ impl StreamReport<'_> {
             "delay_ms": count_millis(self.config.consumer_options.delay),
             "order": subscriber.map(|one| one.order.name()),
             "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
-            "out_of_sync": subscriber.map(|one| out_of_sync::json(&one.marks)),
+            "out_of_sync": subscriber.map(|one| marks::json(&one.marks)),
             "scrub": subscriber.map(|one| one.scrub.to_json()),
-            "tables": subscriber.map(|one| copies::tables_json(&one.copies)),
-            "index_builds": subscriber.map(|one| copies::indexes_json(&one.copies)),
-            "deferred_statements": subscriber.map(|one| copies::statements_json(&one.copies)),
+            "tables": subscriber.map(|one| table_sync::tables_json(&one.copies)),
+            "index_builds": subscriber.map(|one| table_sync::indexes_json(&one.copies)),
+            "deferred_statements": subscriber.map(|one| table_sync::statements_json(&one.copies)),
             "ddl_reports": subscriber.map(|one| reports::to_json(&one.reports)),
             "drift": self.drift_to_json(),
             "schema_notes": self.schema_notes_to_json(),

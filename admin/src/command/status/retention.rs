@@ -10,7 +10,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::log::topic;
 use walbraid_subscriber::store::lanes::reason::Reason;
 

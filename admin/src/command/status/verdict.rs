@@ -15,7 +15,7 @@ use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
 use crate::command::status::health::StreamHealth;
 use crate::schema::drift::DRIFT_HINT;
-use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::subscriber::delay::describe_delay;
 use crate::servers::write_watch;
 use crate::stream::stream_state::StreamAnswer;

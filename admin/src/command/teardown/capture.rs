@@ -7,7 +7,7 @@ use walbraid_schemas::Stop;
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::capture::{
     CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, select_other_streams,
 };

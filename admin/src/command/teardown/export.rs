@@ -4,7 +4,7 @@
 //! state that it has sealed, so that a restarted exporter ends instead of starting again.
 
 use walbraid_export::{ExportConfig, ExportWatch};
-use walbraid_kafka::snapshot::{Subscriber, TopicRemoval};
+use walbraid_kafka::table_sync::{Subscriber, TopicRemoval};
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::Stream;
 

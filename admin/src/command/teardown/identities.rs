@@ -4,11 +4,11 @@
 //! comment, init's undo restores the application's own identity on the new server too.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::script::locks::{self, TableLock};
 use crate::servers::script::text_array;
 use crate::servers::session::{self, Session};

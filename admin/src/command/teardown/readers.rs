@@ -7,7 +7,7 @@ use super::report::TeardownReport;
 use super::shared::name_member;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out;
 use crate::servers::write_watch::slot::NAME_PREFIX;

@@ -1,12 +1,12 @@
 //! What a teardown removed, and what it leaves.
 
-use walbraid_kafka::snapshot::TopicRemoval;
+use walbraid_kafka::table_sync::TopicRemoval;
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::keyless;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::{OrStop, Session};

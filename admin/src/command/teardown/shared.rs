@@ -1,15 +1,15 @@
 //! Teardown of what subscribers share. The last one to leave removes the slot and the topics.
 
 use walbraid_consumer::table_sync;
-use walbraid_kafka::snapshot::{Control, Subscriber};
+use walbraid_kafka::table_sync::{Control, Subscriber};
 use walbraid_schemas::Stop;
-use walbraid_schemas::snapshot::Message;
+use walbraid_schemas::table_sync::Message;
 use walbraid_subscriber::store::clones;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::servers::copies::copy_targets::{list, side_topics};
+use crate::servers::table_sync::copy_targets::{list, side_topics};
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out::{self, FIRST};
 use crate::stream::export::roster_id;

@@ -17,7 +17,7 @@ use super::{OnLoss, way_back};
 use crate::config::Config;
 use crate::operator;
 use crate::operator::options::TeardownArgs;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::startup::refusal::PATIENCE;
 use crate::stream::stream_state::{BacklogFinding, SlotState};

@@ -7,7 +7,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use walbraid_schemas::{Lsn, Stop, StopKind, quote};
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_subscriber::store::queries;
 use walbraid_subscriber::store::schema::UPGRADE_HINT;

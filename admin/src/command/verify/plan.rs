@@ -12,7 +12,8 @@ use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::row::Value;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::inspect::{Narrowing, PublishedOutline};
 
 use super::accounting;

@@ -1,6 +1,7 @@
 //! Compares rows that differed again, under newer snapshots.
 
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 
 use super::align::ServerPair;
 use super::compare::{self, RowDifference, RowGroup};

@@ -3,15 +3,15 @@
 use std::time::SystemTime;
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::out_of_sync::{self, Mark, MarkSnapshot};
+use walbraid_subscriber::marks::{self, Mark, MarkSnapshot};
 use walbraid_subscriber::store::scrubs::tables::{self, DifferenceCounts};
 use walbraid_subscriber::store::scrubs::{self, OmittedTable};
 
 use super::align::ServerPair;
 use super::outcome::{VerifyOutcome, VerifyStatus};
-use crate::servers::subscriber::out_of_sync::read as read_with_pending;
+use crate::servers::subscriber::marks::read as read_with_pending;
 
 /// The mark of a table whose rows differ.
 pub(super) fn build_mark(table: &TableName, finder: &str) -> Mark {
@@ -35,7 +35,7 @@ pub(super) async fn mark_different(
     let mut marks = match read_with_pending(pair.config, sql).await {
         Ok(marks) => marks,
         // A lock on the publisher must not cost the result.
-        Err(_) => out_of_sync::read(sql, stream).await?,
+        Err(_) => marks::read(sql, stream).await?,
     };
     marks.retain(|mark| mark.kind() != MarkCause::Different);
     for outcome in outcomes.iter_mut().filter(|one| is_new(one)) {
@@ -45,7 +45,7 @@ pub(super) async fn mark_different(
             sql.run("BEGIN; SET LOCAL synchronous_commit = local")
                 .await?;
             tables::restart_table(sql, stream, &plan.name, DifferenceCounts::NONE).await?;
-            out_of_sync::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn))
+            marks::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn))
                 .await?;
             sql.run("COMMIT").await?;
             outcome.is_marked = true;
@@ -62,7 +62,7 @@ pub(super) async fn clear_marks(
 ) -> Result<(), Stop> {
     let sql = &pair.control;
     let stream = &pair.config.stream;
-    let mut marks = out_of_sync::read(sql, stream).await?;
+    let mut marks = marks::read(sql, stream).await?;
     marks.retain(|mark| mark.kind() == MarkCause::Different);
     let mut records = if scrubs::is_available(sql).await? {
         tables::read(sql, stream).await?
@@ -87,7 +87,7 @@ pub(super) async fn clear_marks(
         }
         // A later mark may be about damage after the snapshot.
         if let Some(mark) = mark.filter(|mark| Some(mark.since) < outcome.compared_at) {
-            out_of_sync::clear(sql, stream, mark).await?;
+            marks::clear(sql, stream, mark).await?;
             outcome.is_unmarked = true;
         }
     }

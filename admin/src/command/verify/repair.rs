@@ -6,7 +6,8 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_reader::config::{ConflictType, Resolution};
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 use super::align::ServerPair;
 use super::compare::{DifferenceKind, RowDifference};

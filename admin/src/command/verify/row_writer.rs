@@ -5,7 +5,7 @@
 
 use bytes::BytesMut;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use super::compare::DifferenceKind;
 use super::plan::{ComparedColumn, ComparisonPlan};

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use walbraid_schemas::Stop;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::scrubs::{self, ScrubRecord, SliceEnd};
 use walbraid_subscriber::store::table_sync::read_unready_progress;
 
@@ -113,7 +113,7 @@ impl ScrubMonitor<'_> {
             scrubs::release_slice(&subscriber, &config.stream, end, pause).await?;
             self.due_at = Instant::now() + pause;
         }
-        let marks = out_of_sync::read(&subscriber, &config.stream).await?;
+        let marks = marks::read(&subscriber, &config.stream).await?;
         show(&ScrubReport::read(config, &subscriber).await?, &marks);
         Ok(())
     }

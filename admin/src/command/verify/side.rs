@@ -13,7 +13,8 @@ use futures_util::future::{join_all, try_join_all};
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE};
 
 use super::plan::ComparisonPlan;

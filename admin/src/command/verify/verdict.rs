@@ -4,7 +4,7 @@
 use walbraid_schemas::Lsn;
 
 use super::outcome::{VerifyOutcome, VerifyStatus};
-use crate::servers::copies::copy_targets::count;
+use crate::servers::table_sync::copy_targets::count;
 
 /// The number of tables with each result.
 #[derive(Default)]

@@ -14,9 +14,9 @@ use super::backlog_meter::BacklogMeter;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::operator::{Operator, ProgressDisplay};
-use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::startup::refusal;
-use crate::servers::subscriber::{out_of_sync, progress};
+use crate::servers::subscriber::{marks, progress};
 use crate::stream::export::{
     describe_end, describe_marks, describe_stop, list_tables, require_state,
 };
@@ -206,7 +206,7 @@ impl<'a> ExportWait<'a> {
         if !self.awaits_tables {
             return Ok(None);
         }
-        let inventory = out_of_sync::publisher_inventory(self.config).await?;
+        let inventory = marks::publisher_inventory(self.config).await?;
         Ok(Some(inventory.into_publisher_names()))
     }
 

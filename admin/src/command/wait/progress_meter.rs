@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::inventory::TableName;
 
-use crate::servers::copies::copy_progress::{CopyProgress, describe};
+use crate::servers::table_sync::copy_progress::{CopyProgress, describe};
 
 /// The part of a table's step that is over once its rows are loaded.
 const LOADED_SHARE: f64 = 0.9;

@@ -17,11 +17,11 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::LaneStatus;
 use walbraid_subscriber::store::streams::Stream;
 
-use super::copies::{self, CopyWait, PendingCopies};
+use super::table_sync::{self, CopyWait, PendingCopies};
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::schema::ddl::running::RunningSchemaChange;
-use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::session::{self, Session};
 use crate::servers::startup::refusal::{self, PATIENCE};
 use crate::servers::stream_slot;
@@ -157,7 +157,7 @@ impl<'a> SubscriberWait<'a> {
                 (None, WalTarget::at(lsn))
             }
             None => {
-                let inventory = copies::inventory(config).await?;
+                let inventory = table_sync::inventory(config).await?;
                 let publisher = session::primary(config, APPLICATION).await?;
                 let target = request_present(config, (&publisher, &subscriber)).await?;
                 (inventory, target)

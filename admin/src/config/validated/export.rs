@@ -11,7 +11,7 @@ use walbraid_debezium::{
 };
 use walbraid_export::ExportConfig;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::pattern::{Pattern, PatternError};
+use walbraid_schemas::sql::pattern::{Pattern, PatternError};
 
 use super::{Config, ConfigValidator};
 

@@ -2,7 +2,8 @@
 
 use walbraid_kafka::auth::{Oidc, Secret, TokenSource};
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
-use walbraid_schemas::{Registry, Stop};
+use walbraid_schemas::process::registry::Registry;
+use walbraid_schemas::Stop;
 
 use super::{Config, ConfigValidator};
 

@@ -18,16 +18,16 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{LinkKind, Lsn, Stop};
 use walbraid_subscriber::hold;
-use walbraid_subscriber::inspect::tail::{Start, Tail};
+use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::catch_up::{catch_up, read_last_change};
 use crate::config::Config;
 use crate::schema::schema_diff::DifferenceWatcher;
-use crate::servers::copies::copy_progress::CopyProgress;
-use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::table_sync::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::text::count_of;
 
@@ -124,7 +124,7 @@ impl PendingWork {
 
     /// Adds the marked tables whose copies have yet to start. This reads the publisher's inventory.
     pub(crate) async fn add_due_copies(&mut self, config: &Config, subscriber: &Session) {
-        let marks = out_of_sync::read(config, subscriber).await;
+        let marks = marks::read(config, subscriber).await;
         let Ok(progress) = CopyProgress::read_unfinished(subscriber, &config.stream).await else {
             return;
         };
@@ -303,9 +303,9 @@ pub(crate) async fn read_applied(subscriber: &Session, stream: &Stream) -> Resul
 }
 
 /// Reads the transactions that are in the topic after a position.
-pub(crate) async fn open_tail(config: &Config, after: Lsn) -> Result<Option<Tail>, Failure> {
+pub(crate) async fn open_tail(config: &Config, after: Lsn) -> Result<Option<TransactionReader>, Failure> {
     let start = Start::Lsn(Lsn(after.0 + 1));
-    Tail::open(&config.consumer, &config.consumer_options, start, false).await
+    TransactionReader::open(&config.consumer, &config.consumer_options, start, false).await
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::config::Config;
 use crate::schema::ddl::catch_up::read_last_change;
 use crate::schema::schema_diff::survey::SchemaSurvey;
 use crate::schema::schema_diff::{SchemaComparer, UncomparedObject};
-use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};

@@ -10,7 +10,7 @@ use walbraid_catalog::{
 };
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_reader::config::Options;
-use walbraid_schemas::pattern::matches_glob;
+use walbraid_schemas::sql::pattern::matches_glob;
 use walbraid_subscriber::store::reports::ReportSubject;
 
 use super::FINDINGS_MAX;

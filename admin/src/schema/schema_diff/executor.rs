@@ -9,7 +9,7 @@ use walbraid_catalog::{
 };
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 
 use super::translation::locate_object;

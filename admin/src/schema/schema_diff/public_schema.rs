@@ -1,7 +1,8 @@
 //! Sets aside the differences that come from PostgreSQL's own settings for schema `public`.
 
 use walbraid_catalog::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 
 use super::SchemaComparer;
 

@@ -13,7 +13,8 @@ use walbraid_catalog::{
     TranslationDoubt,
 };
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 
 use super::{SchemaComparer, SchemaComparison};
 use crate::servers::session::Session;

@@ -9,7 +9,7 @@ use walbraid_schemas::schema_map::OnPublisher;
 
 use super::sharing::list_occupied;
 use super::{SchemaComparer, SchemaComparison};
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 
 /// The verdict of a comparison that found no difference, but left objects out.
 pub const PARTLY_EQUAL: &str = "The compared objects are equal, but those above were not compared.";

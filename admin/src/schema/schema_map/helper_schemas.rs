@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use super::warn;
 use crate::servers::session::Session;

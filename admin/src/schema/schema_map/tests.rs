@@ -1,6 +1,6 @@
 //! Tests of the findings about a schema map.
 
-use walbraid_schemas::finding::Standing;
+use walbraid_schemas::error::finding::Standing;
 
 use super::*;
 

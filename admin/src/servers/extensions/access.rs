@@ -6,7 +6,7 @@
 
 use tokio_postgres::types::Type;
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::{identifier, literal, qualified};
+use walbraid_schemas::sql::quote::{identifier, literal, qualified};
 
 use crate::servers::script::{dollar_quote, mark_fixed_part, text_array};
 use crate::servers::session::Session;

@@ -4,12 +4,12 @@
 //! it gains no other role's privileges. A command can hold a secret, and is never shown.
 
 use tokio_postgres::Row;
-use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
+use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::paused_jobs;
 
 use crate::operator::Operator;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
 
 const ACCESS: &str = "

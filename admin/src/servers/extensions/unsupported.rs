@@ -1,6 +1,6 @@
 //! The extensions that keep a table's rows where its publication does not send them.
 
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 /// Neither the tables that such an extension manages nor its own catalog can be replicated.
 #[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]

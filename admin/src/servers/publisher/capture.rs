@@ -6,7 +6,7 @@ pub(crate) use walbraid_producer::SLOTS_OF_DATABASE;
 use walbraid_producer::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, capture_script, capture_status,
 };
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::draft::{name_moved, reverse_name};

@@ -5,7 +5,7 @@
 //! administrator therefore leaves a SECURITY DEFINER function, which removes them and then itself.
 
 use walbraid_producer::REMOVE_CAPTURE;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 
 use super::capture::INSTALLED_CAPTURE;
 use super::script_records::select_scripts;

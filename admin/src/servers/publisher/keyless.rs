@@ -5,7 +5,7 @@
 
 use walbraid_producer::REPLICA_IDENTITIES;
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, select_published};
 use super::whole_rows::WholeRowRule;

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use walbraid_export::ExportConfig;
 use walbraid_producer::{WHOLE_ROW_TABLES, capture_status};
 use walbraid_schemas::Stop;
-use walbraid_schemas::pattern::Pattern;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::pattern::Pattern;
+use walbraid_schemas::sql::quote::literal;
 
 use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, select_published};
 use crate::config::Config;

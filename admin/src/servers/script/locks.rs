@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_wire::LISTING_MAX_ATTEMPTS;
 
 use super::{PIN_SEARCH_PATH, do_block, dollar_quote, read_refusal};

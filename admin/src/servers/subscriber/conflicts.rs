@@ -2,7 +2,7 @@
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_subscriber::conflicts;
 use walbraid_subscriber::inspect::{self, Published};
 

@@ -7,7 +7,7 @@
 //! So joining also creates a subject in the schema registry, which every teardown can read.
 //! Without a registry, a hidden roster leaves the question open, and the teardown refuses.
 
-use walbraid_kafka::snapshot::{Roster, Subscriber};
+use walbraid_kafka::table_sync::{Roster, Subscriber};
 use walbraid_producer::join;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot::{self, Slot};

@@ -3,8 +3,9 @@
 //! Replication works between any two. But an application that moves to the subscriber would sort
 //! and compare its text differently, and only CREATE DATABASE can choose these properties.
 
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 use crate::servers::session::Session;
 

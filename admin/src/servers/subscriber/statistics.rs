@@ -3,7 +3,7 @@
 use tokio_postgres::types::Oid;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::database::statistics::{analyze, choose_prefix, find_unanalyzed};
-use walbraid_subscriber::out_of_sync::published_tables;
+use walbraid_subscriber::marks::published_tables;
 
 use crate::config::Config;
 use crate::operator::Operator;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use walbraid_consumer::table_sync;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::inspect::{Published, sequences, tables, trust};
 

@@ -5,7 +5,7 @@
 //! read it, no dump or event trigger sees it, and it does not count against the limit of origins.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::WriteGate;
 use super::step::GateStep;

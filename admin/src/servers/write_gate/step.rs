@@ -3,7 +3,7 @@
 //! Sessions are ended in a separate transaction, because only those that log in after a commit have
 //! the new setting. The arguments are compared or stored as JSON, and never become SQL.
 
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use super::closure::STATE;
 use super::sessions::OTHER_SESSIONS;

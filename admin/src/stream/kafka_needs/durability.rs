@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use walbraid_export::ExportWatch;
 use walbraid_kafka::topic::{TopicDurability, TopicInspector};
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use super::{KafkaNeeds, TopicRole};
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::text::warnings::unchecked;
 
 const SUBJECT: &str = "kafka: durability";

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_kafka::client::AclOperation;
 use walbraid_kafka::topic::{TopicAvailability, TopicInspector, TopicRefusal, may_join};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::script::{spell_operation, spell_topic_options};

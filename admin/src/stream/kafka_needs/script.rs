@@ -2,7 +2,7 @@
 
 use walbraid_kafka::client::AclOperation;
 use walbraid_kafka::topic::{TopicSettings, TopicSpec};
-use walbraid_schemas::fingerprint;
+use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::inventory::TableName;
 
 use super::{AclResource, KafkaNeeds, NeededAcl, NeededTopics, TopicRole, list_with_successors};

@@ -11,8 +11,9 @@ use walbraid_producer::log::topic;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::{facts, publication};
 use walbraid_producer::{inspect, join};
-use walbraid_schemas::notice::{LaneStop, Remedy};
-use walbraid_schemas::{Body, Stop, StopKind, headers};
+use walbraid_schemas::error::{Remedy};
+use walbraid_schemas::{Body, Stop, StopKind};
+use walbraid_schemas::envelope::headers;
 use walbraid_subscriber::database::holder;
 use walbraid_subscriber::store::lanes::status;
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
@@ -108,12 +109,12 @@ struct StreamExamination<'a> {
 }
 
 impl StreamExamination<'_> {
-    async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, LaneStop> {
+    async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, Stop> {
         let mut producer = fan_out::producer_config(self.config).await;
         let kafka = &self.config.producer.kafka;
         let found = topic::find(kafka).await?;
         let newest = match found {
-            Some(_) => reader::inspect_with_remedy(kafka).await?.newest,
+            Some(_) => reader::inspect(kafka).await?.newest,
             None => None,
         };
         let key = newest.as_ref().and_then(|newest| newest.key.as_deref());
@@ -124,7 +125,7 @@ impl StreamExamination<'_> {
             Some((name, _)) if name != producer.stream => {
                 let message = format!("topic \"{}\" belongs to stream \"{name}\"", kafka.topic);
                 let stop = Stop::new(StopKind::TopicMismatch, message);
-                return Err(stop.hint("Check the \"kafka\" settings.").into());
+                return Err(stop.hint("Check the \"kafka\" settings."));
             }
             _ => {}
         }
@@ -153,7 +154,7 @@ impl StreamExamination<'_> {
             return Ok(Some(RecoveryAction::EmptyTopic { cause }));
         }
         let options = resume::producer_options(self.config);
-        if let Some(stop) = slot_position::look_with_remedy(&producer, &options).await? {
+        if let Some(stop) = slot_position::look(&producer, &options).await? {
             return loss(stop).map(recreate);
         }
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
@@ -166,9 +167,9 @@ impl StreamExamination<'_> {
             return Ok(None);
         }
         let Some(confirmed) = slot.and_then(|slot| slot.confirmed_flush_lsn) else {
-            return Err(slot::in_use(&self.stream.slot, None).into());
+            return Err(slot::in_use(&self.stream.slot, None));
         };
-        match join::start_positions_with_remedy(kafka, incarnation, Some(confirmed)).await {
+        match join::start_positions(kafka, incarnation, Some(confirmed)).await {
             Ok((lsn, positions)) => Ok(Some(RecoveryAction::Rejoin(RestartPoint {
                 incarnation,
                 lsn,
@@ -179,15 +180,15 @@ impl StreamExamination<'_> {
     }
 
     /// The error of a consumer that stopped at an unreadable batch, if the topic still holds it.
-    async fn unreadable_batch(&self) -> Result<Option<String>, LaneStop> {
+    async fn unreadable_batch(&self) -> Result<Option<String>, Stop> {
         let lanes = stops::read(self.subscriber, &self.stream.name).await;
-        for lane in lanes.map_err(Stop::from)? {
-            let Some(batch) = lane.facts.batch else {
+        for lane in lanes? {
+            let Some(batch) = &lane.facts.batch else {
                 continue;
             };
             let mut kafka = self.config.producer.kafka.clone();
             kafka.lane = batch.partition;
-            let end = reader::inspect_with_remedy(&kafka).await?;
+            let end = reader::inspect(&kafka).await?;
             if end.offsets.contains(&batch.offset) {
                 return Ok(Some(lane.message().to_owned()));
             }
@@ -226,8 +227,8 @@ impl StreamExamination<'_> {
 
 /// Empties the topic if the examination itself met an unreadable batch. No other bytes that it
 /// cannot decode have this remedy. Any other error is returned as it is.
-fn recover_from_batch(LaneStop { stop, facts }: LaneStop) -> Result<RecoveryAction, Stop> {
-    if stop.kind == StopKind::Undecodable && facts.remedy == Remedy::RecreateStream {
+fn recover_from_batch(stop: Stop) -> Result<RecoveryAction, Stop> {
+    if stop.facts.batch.is_some() {
         Ok(RecoveryAction::EmptyTopic {
             cause: stop.message,
         })
@@ -237,10 +238,9 @@ fn recover_from_batch(LaneStop { stop, facts }: LaneStop) -> Result<RecoveryActi
 }
 
 /// The message of an error that a new incarnation fixes. Any other error is returned as it is.
-fn loss(error: impl Into<LaneStop>) -> Result<String, LaneStop> {
-    let error: LaneStop = error.into();
-    if error.stop.kind.is_loss_of_stream() {
-        Ok(error.stop.message)
+fn loss(error: Stop) -> Result<String, Stop> {
+    if error.kind.is_loss_of_stream() {
+        Ok(error.message)
     } else {
         Err(error)
     }
@@ -260,7 +260,7 @@ fn refuse_if_broken(lanes: &[StoppedLane]) -> Result<(), Stop> {
 #[cfg(test)]
 mod tests {
     use walbraid_schemas::RECREATE_STREAM;
-    use walbraid_schemas::stop_text::describe_batch;
+    use walbraid_schemas::error::BatchPosition;
     use walbraid_subscriber::store::lanes::reason::Reason;
 
     use super::*;
@@ -268,7 +268,7 @@ mod tests {
 
     /// A stop in the released words that once decided, and the same stop in other words.
     fn list_wordings(kind: StopKind) -> [Stop; 2] {
-        let released = Stop::new(kind, describe_batch("t", 2, 7, "it is corrupt"));
+        let released = Stop::new(kind, "cannot read the record batch at offset 7");
         [released.hint(RECREATE_STREAM), Stop::new(kind, "reworded")]
     }
 
@@ -283,7 +283,8 @@ mod tests {
             (StopKind::KafkaUnreachable, Remedy::Other, "fail"),
         ] {
             for stop in list_wordings(kind) {
-                let error = LaneStop::with_remedy(stop, remedy);
+                let mut error = stop.with_remedy(remedy);
+if expected == "empty" { error = error.at_batch(BatchPosition { partition: 2, offset: 7 }); }
                 let found = match loss(error.clone()).map_err(recover_from_batch) {
                     Ok(_) => "recreate",
                     Err(Ok(RecoveryAction::EmptyTopic { .. })) => "empty",

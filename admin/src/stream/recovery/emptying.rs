@@ -6,11 +6,12 @@
 use serde_json::json;
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::topic;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 use super::RecoveryAction;
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::text::{append_sentence, shell_word};
 
 /// The hint for a topic that a new stream needs, and that holds another stream's records.

@@ -7,7 +7,8 @@ use walbraid_producer::inspect;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::standby_server;
 use walbraid_schemas::ddl::PREFIX;
-use walbraid_schemas::{Lsn, Stop, quote};
+use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::sql::quote;
 
 use super::{BacklogFinding, poll_within};
 use crate::config::Config;

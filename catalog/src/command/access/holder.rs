@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use walbraid_schemas::ddl::{ChangeSubject, ObjectPart, RoleGrant};
-use walbraid_schemas::quote::{identifier, qualified};
+use walbraid_schemas::sql::quote::{identifier, qualified};
 
 use crate::builder::CatalogAddress;
 use crate::object::{CatalogObject, ObjectId, ObjectKind};

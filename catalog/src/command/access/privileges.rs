@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_schemas::ddl::RoleGrant;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use super::{AccessPlanner, HeldRules, RestrictionStep, has_other_privileges};
 use crate::command::{CommandPlan, CommandStep, StepFailure};

@@ -5,14 +5,14 @@ use std::time::Duration;
 use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::command::status::{copies, out_of_sync};
+use walbraid_admin::command::status::{table_sync, marks};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::schema::ddl::reports;
-use walbraid_admin::servers::copies::copy_progress::{CopyProgress, describe};
+use walbraid_admin::servers::table_sync::copy_progress::{CopyProgress, describe};
 use walbraid_admin::text::printable;
 use walbraid_admin::text::time::rfc3339;
 use walbraid_consumer::ddl::DdlReport;
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::marks::Mark;
 
 use crate::report::hint::{advice, qualify_commands};
 use crate::report::output::line;
@@ -168,7 +168,7 @@ fn print_copies(progress: &CopyProgress) {
     let tables = progress.unfinished();
     line(format_args!(
         "table copies: {}",
-        copies::summarize(progress)
+        table_sync::summarize(progress)
     ));
     for table in tables.iter().take(COPY_LINES_MAX) {
         line(format_args!("  {}", describe(table)));
@@ -183,7 +183,7 @@ fn print_copies(progress: &CopyProgress) {
 }
 
 fn print_marks(marks: &[Mark], copies: &CopyProgress) {
-    let (marks, pending) = out_of_sync::split_pending(marks, copies);
+    let (marks, pending) = marks::split_pending(marks, copies);
     pending.iter().for_each(line);
     for mark in marks.iter().take(MARK_LINES_MAX) {
         advice(format_args!("{mark} (since {})", rfc3339(mark.since)));

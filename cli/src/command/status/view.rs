@@ -8,14 +8,14 @@ use walbraid_admin::command::status::health::StreamHealth;
 use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport};
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::command::status::{SubscriberStatus, copies, out_of_sync};
+use walbraid_admin::command::status::{SubscriberStatus, table_sync, marks};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::schema::ddl::reports::MANUAL_REMEDY;
-use walbraid_admin::servers::copies::copy_progress::CopyProgress;
+use walbraid_admin::servers::table_sync::copy_progress::CopyProgress;
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::report::hint::qualify_commands;
@@ -186,7 +186,7 @@ fn describe_copies(progress: &CopyProgress) -> PagePanel {
         facts.extend(one.error.iter().map(|error| format!("last error: {error}")));
         [one.table.to_string(), facts.join(", ")]
     };
-    let notes = std::iter::once(copies::summarize(progress)).chain(progress.failed_statements());
+    let notes = std::iter::once(table_sync::summarize(progress)).chain(progress.failed_statements());
     let rows = progress.unfinished().into_iter().map(describe);
     PagePanel::with_notes(notes).table(["Table", "Progress"], rows)
 }
@@ -202,7 +202,7 @@ fn describe_marks(marks: &[Mark], copies: &CopyProgress) -> PagePanel {
         let reason = format!("{}{}", mark.reason, withheld.unwrap_or_default());
         [mark.table.to_string(), reason]
     };
-    let (marks, pending) = out_of_sync::split_pending(marks, copies);
+    let (marks, pending) = marks::split_pending(marks, copies);
     let panel = PagePanel::with_notes(pending);
     match Mark::choose_hint(marks.iter().copied()) {
         Some(hint) => panel

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::row::{ReadError, Reader, Value};
 use walbraid_schemas::table::Identity;
 
@@ -20,11 +20,9 @@ use crate::mapping::{Mapped, MappedColumn, MappingError, Moves, Target};
 use crate::sql::statement::{Mask, Shape, Statement};
 use crate::table::column::Operation;
 use crate::table::lookup::{Lookup, left_out};
-use crate::text::chars;
-use crate::text::quote;
+use crate::text::{chars, quote};
 
-use crate::sql::parameters::Parameters;
-use crate::sql::parameters::SHARED_BYTES_MIN;
+use crate::sql::parameters::{Parameters, SHARED_BYTES_MIN};
 
 const PARTITION_KEY_HINT: &str = "If only the partitions of the publisher's table have a key, give \
     the subscriber's table or its partitions the same primary key or replica identity. Otherwise \

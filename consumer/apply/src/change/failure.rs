@@ -4,8 +4,7 @@
 //! No row values: the server's DETAIL is left out where it quotes rows or keys, and so is the value
 //! that a data exception quotes in the message itself.
 
-use walbraid_schemas::notice::{FailedTransaction, LaneStop, Stop, StopKind};
-use walbraid_schemas::stop_text::describe_failed_transaction;
+use walbraid_schemas::error::{FailedTransaction, Stop, StopKind};
 
 use crate::change::binding::BuildError;
 use crate::change::missing::Missing;
@@ -218,7 +217,7 @@ impl ServerFailure {
         details.push(format!("SQLSTATE: {}.", self.sqlstate));
         let hint = self.remedy().unwrap_or(match self.role {
             Some(_) => RIGHT_MISSING,
-            None => "The transaction was not applied. Fix the cause and restart the consumer.",
+            None => "The transaction was not applied. Fix the cause.",
         });
         let hint = match self.may_be_schema_difference() {
             true => format!("{MIGRATED_FIRST} {hint}"),
@@ -234,8 +233,7 @@ impl ServerFailure {
 const MIGRATED_FIRST: &str = "If the publisher was migrated first, run `walbraid schema apply`.";
 
 /// The remedy for a row that a CHECK constraint refuses.
-const CHECK_REFUSED: &str = "If only the subscriber has the constraint, relax or drop it there, \
-     and restart the consumer.";
+const CHECK_REFUSED: &str = "If only the subscriber has the constraint, relax or drop it there.";
 
 /// What helps where a table of the subscriber's own references a truncated one.
 const TRUNCATE_REFERENCED: &str = "Drop the foreign key on the subscriber, or set \
@@ -253,20 +251,20 @@ const FOREIGN_KEY_CHECKED: &str = "Defer the check: ALTER TABLE … ALTER CONSTR
 pub fn explain_pending_triggers(sqlstate: &str) -> Option<&'static str> {
     (sqlstate == "55006").then_some(
         "A table with pending deferred triggers cannot be truncated or altered. Make them \
-         INITIALLY IMMEDIATE, as with ALTER TABLE … ALTER CONSTRAINT, and restart the consumer. \
+         INITIALLY IMMEDIATE, as with ALTER TABLE … ALTER CONSTRAINT. \
          You can revert that once the transaction is applied.",
     )
 }
 
 /// What helps where the role may not do what is to be done.
 const RIGHT_MISSING: &str = "The transaction was not applied. Give the role the missing \
-     privilege (GRANT; BYPASSRLS for row-level security) and restart the consumer.";
+     privilege (GRANT; BYPASSRLS for row-level security).";
 
 /// What helps where a function of the user's own names another without its schema: our statements
 /// name no function that may be missing.
 pub const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog, as in native \
      replication. Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path. If \
-     the subscriber lacks the object, create it there. Then restart the consumer.";
+     the subscriber lacks the object, create it there.";
 
 /// What stands in the place of a value.
 const A_VALUE: &str = "(a value)";
@@ -335,9 +333,11 @@ fn quotes_rows(sqlstate: &str) -> bool {
 }
 
 /// Says in a stop which transaction of which stream it is about.
-pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> LaneStop {
+pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> Stop {
     let end_lsn = transaction.ending.as_ref().map(|ending| ending.end_lsn);
-    let message = describe_failed_transaction(stream, &transaction.name(), end_lsn, &stop.message);
+    let end = end_lsn.map_or_else(String::new, |lsn| format!(", finished at {lsn}"));
+    let message = format!(
+        "stream \"{stream}\": {}{end}, cannot be applied: {}", transaction.name(), stop.message);
     let failed = FailedTransaction {
         xid: transaction.xid,
         commit_lsn: transaction.commit_lsn,
@@ -345,7 +345,7 @@ pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> Lan
         is_skippable: false,
         cause: stop.message.clone(),
     };
-    LaneStop::at_transaction(Stop { message, ..stop }, failed)
+    Stop { message, ..stop }.at_transaction(failed)
 }
 
 #[cfg(test)]

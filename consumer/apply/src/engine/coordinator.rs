@@ -235,7 +235,7 @@ impl CommitCoordinator {
 mod tests {
     use walbraid_schemas::Incarnation;
     use walbraid_schemas::chain::Position;
-    use walbraid_schemas::notice::StopKind;
+    use walbraid_schemas::error::StopKind;
 
     use super::*;
     use crate::dependency::analyzer::Dependence;
@@ -260,7 +260,7 @@ mod tests {
         assert!(!entry.enter(Step::Executed), "it was not sent");
         engine.coordinator.push(entry);
         let mut actions = Vec::new();
-        engine.step(0, Event::Tick, &mut actions);
+        engine.handle(0, Event::Tick, &mut actions);
         let Some(Action::Stop(stop)) = actions.last() else {
             panic!("{actions:?}");
         };

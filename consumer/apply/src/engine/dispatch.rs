@@ -10,6 +10,7 @@ use walbraid_schemas::lsn::Lsn;
 use super::coordinator::CommitCoordinator;
 use super::entry::{UnitAttempt, UnitEntry};
 use super::lanes::{is_settled, waits_for_peer};
+use super::retries::RetryTracker;
 use crate::dependency::dag::Dag;
 use crate::protocol::action::Action;
 use crate::schedule::commit_order::{self, Commit, OnMissing};
@@ -22,8 +23,7 @@ pub(super) struct DispatchRules<'a> {
     pub(super) dag: &'a Dag,
     pub(super) lanes: &'a CrossLane,
     pub(super) on_missing: OnMissing,
-    /// Units that start at or before this commit LSN use one statement for each change.
-    pub(super) singly_until: Lsn,
+    pub(super) retries: &'a RetryTracker,
     /// The head has failed, and its pause before the next attempt is not over.
     pub(super) is_head_paused: bool,
 }
@@ -130,7 +130,8 @@ impl Scheduler {
             run: queue.run,
             unit: Arc::clone(&entry.unit),
             commit,
-            singly: first.is_some_and(|first| first.commit_lsn <= rules.singly_until),
+            singly: first.is_some_and(|first| first.commit_lsn <= rules.retries.singly_until()),
+examine_until: rules.retries.examines(&entry.unit),
         })
     }
 }

@@ -21,7 +21,7 @@
 
 use walbraid_schemas::envelope::LinkKind;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{LaneStop, Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 use super::Engine;
 use super::coordinator::{CountVerdict, FailedUnit};
@@ -30,7 +30,6 @@ use crate::change::binding::BuildError;
 use crate::change::failure::{Failure, locate};
 use crate::mapping::MappingError;
 use crate::protocol::action::{Action, TakeOver};
-use crate::resolution::offer_skip;
 use crate::schedule::retry_rule::{self, Cause, Verdict};
 use crate::schedule::scheduler::WorkerId;
 use crate::sql::statement::guarded::group::OTHER_STREAM_SQLSTATE;
@@ -216,17 +215,16 @@ impl Engine {
     /// Stops the lane because the head's first transaction fails with `cause`.
     fn stop_at_head(&mut self, cause: Stop, actions: &mut Vec<Action>) {
         let head = self.coordinator.head();
-        let located = match head.and_then(|head| head.unit.transactions.first()) {
+        let stop = match head.and_then(|head| head.unit.transactions.first()) {
             Some(transaction) => self.locate_stop(transaction, cause),
-            None => cause.into(),
+            None => cause,
         };
-        let stop = self.keep_located_stop(located);
         self.stop(stop, actions);
     }
 
-    /// Names the transaction in a stop error, and offers to skip it if that is possible. One that
+    /// Names the transaction in a stop error, and notes whether it can be skipped. One that
     /// was set aside during a table copy cannot be skipped, and has no end LSN to report.
-    fn locate_stop(&self, transaction: &Transaction, cause: Stop) -> LaneStop {
+    fn locate_stop(&self, transaction: &Transaction, cause: Stop) -> Stop {
         let stream = &self.config.stream;
         if self.intake.is_replay {
             let parked = Transaction {
@@ -244,14 +242,8 @@ impl Engine {
         let mut located = locate(cause, stream, transaction);
         if is_skippable && let Some(failed) = &mut located.facts.transaction {
             failed.is_skippable = true;
-            located.stop = offer_skip(located.stop, failed.xid, failed.commit_lsn);
         }
         located
-    }
-
-    /// Saves the error with its details for [`Engine::take_located_stop`], and returns the error.
-    pub(super) fn keep_located_stop(&mut self, located: LaneStop) -> Stop {
-        self.located_stop.insert(located).stop.clone()
     }
 }
 

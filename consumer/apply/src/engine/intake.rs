@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 
 use walbraid_schemas::chain::Start;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 
 use super::entry::UnitEntry;
 use super::prepared::MissingPrepare;
 use super::{Engine, EnginePhase};
 use crate::protocol::action::{Action, TakeOver};
 use crate::transaction::buffer::{self, Buffered};
+use crate::transaction::buffer::replay::ParkedRecord;
 use crate::transaction::record::Record;
 use crate::transaction::unit::Extension;
 
@@ -153,6 +154,12 @@ impl Engine {
         if self.buffer.restart(start) {
             self.drop_open_transaction(actions);
         }
+    }
+
+    pub(super) fn buffer_parked(&mut self, record: ParkedRecord, actions: &mut Vec<Action>) {
+        self.intake.is_replay = true;
+        self.buffer.replay(record, &mut self.intake.buffered);
+        self.fill_window(actions);
     }
 
     /// Notes that no record follows the ones that were received.

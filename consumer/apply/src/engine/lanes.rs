@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::lsn::Lsn;
 
 use super::Engine;
@@ -50,21 +50,13 @@ impl Engine {
         self.lanes.set_own_lanes(own);
     }
 
-    /// Gives the engine a record's `lane_info`. Call it before [`Engine::step`] gets that record.
-    pub fn announce(&mut self, record: &Record, info: LaneInfo) {
-        if self.intake.log_end.is_none() {
+    /// Notes the dependencies of a record's transaction on other lanes.
+    pub(super) fn announce_record(&mut self, record: &mut Record) {
+        if let Some(info) = record.lane_info.take()
+            && self.intake.log_end.is_none()
+        {
             self.lanes.announce(record, info);
         }
-    }
-
-    /// Tells the engine the progress of all lanes, as [`super::Input::Watermarks`] does.
-    pub fn learn(&mut self, watermarks: &[Watermark]) {
-        self.lanes.merge_watermarks(watermarks);
-    }
-
-    /// Tells the engine that the caller holds a transaction back; see [`super::Input::Withheld`].
-    pub fn withhold(&mut self, commit_lsn: Lsn) {
-        self.lanes.withheld_lsn = commit_lsn;
     }
 
     /// The progress to report for all of this engine's lanes. Requires [`Engine::share_lanes`].

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Remedy, Stop, StopKind};
+use walbraid_schemas::error::{Remedy, Stop, StopKind};
 
 use super::Engine;
 use super::intake::{HeldInput, LogEnd};
@@ -119,9 +119,7 @@ impl Engine {
                 "The store was modified externally, or the topic no longer contains the PREPARE. \
              {RECREATE_STREAM}"
             ));
-        let mut located = locate(stop, &self.config.stream, transaction);
-        located.facts.remedy = Remedy::RecreateStream;
-        let stop = self.keep_located_stop(located);
+let stop = locate(stop, &self.config.stream, transaction).with_remedy(Remedy::RecreateStream);
         self.intake.log_end = Some(LogEnd::Stop(stop));
     }
 }

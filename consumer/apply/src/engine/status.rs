@@ -1,7 +1,7 @@
 //! The engine's state, as the caller can read it for status reports and metrics.
 
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{LaneStop, Notice};
+use walbraid_schemas::error::{Stop, Notice};
 
 use super::{Engine, Large, Recording, Tally};
 use crate::old_values::reads::Cost;
@@ -119,11 +119,6 @@ impl Engine {
         self.mapping_trust.distrusts_all()
     }
 
-    /// Takes the last stop error that concerns a transaction, with the details, such as its xid,
-    /// for which `Action::Stop` has no field.
-    pub fn take_located_stop(&mut self) -> Option<LaneStop> {
-        self.located_stop.take()
-    }
 
     /// Starts to record how the next `transactions` are applied, up to [`super::TRANSACTIONS_MAX`].
     /// An earlier recording is discarded. A takeover discards this one.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 
 use crate::mapping::Mapped;
 use crate::protocol::old_row::ReadId;
@@ -30,6 +30,8 @@ pub enum Action {
         commit: Commit,
         /// Use one statement for each change, because a multi-row statement failed.
         singly: bool,
+        /// If set, the worker treats unique violations as conflicts up to this commit LSN.
+        examine_until: Option<Lsn>,
     },
     /// The engine orders a worker to apply the next piece of a transaction that is still arriving.
     Extend {
@@ -111,6 +113,9 @@ pub enum Action {
         /// Why the takeover is needed.
         reason: TakeOver,
     },
+    /// Every whole transaction before `Event::Remerge` is committed. The engine ignores events
+    /// until [`crate::engine::Engine::resume`].
+    Remerge,
     /// The engine has a message that the caller should log. It may recur after a takeover.
     Report(Report),
     /// The engine met a permanent error. The caller must stop the lane and report the error.

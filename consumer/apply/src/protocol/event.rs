@@ -2,11 +2,13 @@
 
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 
 use crate::change::failure::Failure;
 use crate::protocol::old_row::{OldRow, ReadId};
+use crate::schedule::cross_lane::Watermark;
 use crate::schedule::scheduler::WorkerId;
+use crate::transaction::buffer::replay::ParkedRecord;
 use crate::transaction::record::Record;
 use crate::transaction::unit::UnitId;
 
@@ -42,6 +44,20 @@ pub enum CommitTag {
 pub enum Event {
     /// The caller delivers the lane's next record. The engine buffers it until it can be applied.
     Record(Box<Record>),
+    /// The next row of `walbraid.parked` in commit order: changes set aside during a table copy. It
+    /// takes effect with the next event, so that rows read together can share a unit. An engine
+    /// that takes such rows takes no records, and its `run_idle_timeout_ms` must be `u64::MAX`.
+    Parked(ParkedRecord),
+    /// The progress of all lanes, indexed by lane. It takes effect with the next event,
+    /// and `Engine::resume` forgets it.
+    Watermarks(Vec<Watermark>),
+    /// The caller holds back the transaction with this commit LSN, and has passed on all earlier
+    /// ones. The engine can then report progress up to that LSN to other lanes.
+    Withheld(Lsn),
+    /// No further record follows, for example because the caller must merge a different set of
+    /// lanes. The engine commits the whole transactions that it has, then returns
+    /// `Action::Remerge`.
+    Remerge,
     /// The caller must send this after a seek, before the first record. The engine discards any
     /// incomplete transaction. A new or resumed engine assumes [`Start::Offset`].
     ReadFrom(Start),
@@ -103,15 +119,10 @@ pub enum Event {
     Consumed {
         /// The unit.
         unit: UnitId,
-        /// The size of the piece. The engine ignores this field.
-        size_bytes: usize,
     },
     /// The caller reports a lost session. The engine requests a takeover, because the outcome of
     /// the session's units is unknown, and the subscriber may also have lost earlier commits.
-    SessionLost {
-        /// The worker whose session was lost. The engine ignores this field.
-        worker: WorkerId,
-    },
+    SessionLost,
     /// The caller answers `Action::AskBlocked`. The engine rolls back units that block older ones.
     Blocked {
         /// Pairs of a waiting worker and the lock's holder, which may be `engine::OTHER_SESSION`.

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use walbraid_schemas::envelope::Body;
-use walbraid_schemas::lanes::{Dependency, LANES_MAX, LaneInfo};
+use walbraid_schemas::envelope::lanes::{Dependency, LANES_MAX, LaneInfo};
 use walbraid_schemas::lsn::Lsn;
 
 use self::coverage::KeyCoverage;

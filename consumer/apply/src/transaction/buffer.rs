@@ -18,11 +18,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
-use walbraid_schemas::change_lsns::is_lsn_message;
+use walbraid_schemas::envelope::change_lsns::is_lsn_message;
 use walbraid_schemas::envelope::{Body, Change, LinkKind, Part, decode_change};
-use walbraid_schemas::fragments::FragmentList;
+use walbraid_schemas::envelope::fragments::FragmentList;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Notice, Stop, StopKind};
+use walbraid_schemas::error::{Notice, Stop, StopKind};
 
 use crate::mapping::Target;
 use crate::transaction::parked::{has_parked, park};

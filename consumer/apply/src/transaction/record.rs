@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use walbraid_schemas::envelope::Envelope;
+use walbraid_schemas::envelope::lanes::LaneInfo;
 
 use crate::mapping::Target;
 
@@ -19,4 +20,6 @@ pub struct Record {
     pub targets: Vec<Target>,
     /// For a PREPARE, the bytes to store: the undecoded value and any Avro schemas. Else empty.
     pub payload: Bytes,
+    /// The dependencies of the record's transaction on other lanes, if the stream has several.
+    pub lane_info: Option<LaneInfo>,
 }

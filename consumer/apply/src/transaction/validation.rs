@@ -1,7 +1,7 @@
 //! Refuses parts (the records of a transaction) that this version cannot apply.
 
 use walbraid_schemas::envelope::{LinkKind, Part};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 /// Returns the error with which the lane must stop, if the part is malformed or unsupported.
 pub(super) fn find_refusal(part: &Part) -> Option<Stop> {

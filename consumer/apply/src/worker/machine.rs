@@ -151,11 +151,6 @@ impl Worker {
         self.orders.push(order);
     }
 
-    /// Makes the worker treat unique violations as conflicts in the units up to this commit LSN.
-    pub fn examine_until(&mut self, commit_lsn: Lsn) {
-        self.writer.examine_until(commit_lsn);
-    }
-
     /// The number of units that are queued or in flight.
     pub fn unit_count(&self) -> usize {
         self.orders.unit_count() + self.flights.len()

@@ -231,7 +231,7 @@ impl UnitWriter {
 
     fn release_extension(&mut self, sink: &mut impl Sink) {
         if let Some((unit, size_bytes)) = self.extension.take() {
-            sink.event(Event::Consumed { unit, size_bytes });
+            sink.event(Event::Consumed { unit });
         }
     }
 }

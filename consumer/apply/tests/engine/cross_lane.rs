@@ -5,7 +5,7 @@ use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::engine::{Activity, Config, Watermark};
 use walbraid_apply::protocol::event::Event;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::lanes::{Cause, Dependency, LaneInfo, Layout};
+use walbraid_schemas::envelope::lanes::{Cause, Dependency, LaneInfo, Layout};
 
 use crate::lane::{Lane, WORKER, config, mapped, position, stop, take_over};
 

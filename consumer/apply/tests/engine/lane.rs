@@ -15,7 +15,7 @@ use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::{
     Body, Change, Claim, Envelope, Heartbeat, Identity, Incarnation, LinkKind, Lsn, Part, Stop,
     Table, TableRef,
@@ -60,7 +60,7 @@ impl Lane {
 
     pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
-        self.engine.step(self.now_ms, event, &mut actions);
+        self.engine.handle(self.now_ms, event, &mut actions);
         for action in &actions {
             if let Action::Run { run, unit, .. } = action {
                 self.runs.push((*run, Arc::clone(unit)));
@@ -95,6 +95,7 @@ impl Lane {
             envelope,
             targets,
             payload: Default::default(),
+            lane_info: None,
         };
         if let Some(info) = &self.info {
             self.engine.announce(&record, info.clone());

@@ -186,12 +186,12 @@ fn how_far_a_large_one_is() {
     };
     check(&lane, 3, None);
     let size_bytes = bytes as usize;
-    lane.step(Event::Consumed { unit, size_bytes });
+    lane.step(Event::Consumed { unit });
     check(&lane, 4, None);
     lane.parts(5..8, 8, &target);
     check(&lane, 4, Some(50));
     for _ in 0..4 {
-        lane.step(Event::Consumed { unit, size_bytes });
+        lane.step(Event::Consumed { unit });
     }
     check(&lane, 8, Some(100));
     lane.commit();

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cross_lane;
-mod entry_point;
+mod handover;
 mod lane;
 mod large;
 mod parallel;
@@ -71,8 +71,7 @@ fn a_refused_row_stops_with_everything_named_and_no_values() {
          be applied: new row for relation \"t\" violates check constraint \
          \"positive\"\nDETAIL:  Relation: \"public\".\"t\". Constraint: \"positive\". SQLSTATE: \
          23514.\nHINT:  If the publisher was migrated first, run `walbraid schema apply`. \
-         If only the subscriber has the constraint, relax or drop it there, and restart the \
-         consumer."
+         If only the subscriber has the constraint, relax or drop it there."
     );
 }
 

@@ -438,7 +438,7 @@ fn a_take_over_asks_for_no_session_of_the_tenure_that_ends() {
     assert!(done.contains(&"connect".to_owned()), "{done:?}");
     let worker = WorkerId(0);
     are(
-        &pool.step(Event::SessionLost { worker }),
+        &pool.step(Event::SessionLost),
         &["a connection to the subscriber was lost"],
     );
 }
@@ -450,7 +450,7 @@ fn a_lost_session_takes_the_lane_over() {
     pool.updates(&[2]);
     let worker = WorkerId(1);
     are(
-        &pool.step(Event::SessionLost { worker }),
+        &pool.step(Event::SessionLost),
         &["a connection to the subscriber was lost"],
     );
 }

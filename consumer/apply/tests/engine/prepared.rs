@@ -66,6 +66,7 @@ fn stored(lane: &mut Lane, wanted: &Wanted, number: u32, last: bool) -> Vec<Acti
         envelope,
         targets: vec![mapped()],
         payload: Default::default(),
+        lane_info: None,
     };
     let stored = Stored::Record {
         record: Box::new(record),

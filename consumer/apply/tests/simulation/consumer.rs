@@ -16,7 +16,7 @@ use walbraid_apply::schedule::scheduler::InFlightLimits;
 use walbraid_apply::transaction::window::GroupLimits;
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::envelope::{Body, LinkKind};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::table::{self, Carrier, Identity, Table};
 
 use crate::driver::Driver;
@@ -211,9 +211,7 @@ impl Consumer {
                 while let Some(event) = self.events.pop_front() {
                     self.tell(event);
                 }
-                self.tell(Event::SessionLost {
-                    worker: walbraid_apply::schedule::scheduler::WorkerId(0),
-                });
+                self.tell(Event::SessionLost);
             }
             // The fetcher is put elsewhere.
             3 => {
@@ -230,9 +228,7 @@ impl Consumer {
         self.subscriber.crash(&mut self.random);
         // What was reported before is read before.
         self.is_lost = true;
-        self.events.push_back(Event::SessionLost {
-            worker: walbraid_apply::schedule::scheduler::WorkerId(0),
-        });
+        self.events.push_back(Event::SessionLost);
     }
 
     fn feed(&mut self) {
@@ -287,6 +283,7 @@ impl Consumer {
             envelope,
             targets,
             payload: store::payload(offset),
+            lane_info: None,
         }
     }
 

@@ -60,7 +60,8 @@ impl Driver {
                 unit,
                 commit,
                 singly,
-                ..
+examine_until,
+..
             } => {
                 self.sink.units.insert(unit.id, Unit::clone(&unit));
                 Order::Run {
@@ -68,7 +69,8 @@ impl Driver {
                     unit,
                     commit,
                     singly,
-                }
+examine_until,
+}
             }
             Action::Extend {
                 run,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use walbraid_kafka::registry::RegistryOptions;
-use walbraid_schemas::SnapshotSettings;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 use walbraid_schemas::schema_map::SchemaMap;
 
 use super::conflicts::Conflicts;

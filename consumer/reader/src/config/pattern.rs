@@ -1,6 +1,6 @@
 //! Tables that the consumer skips by name.
 
-pub use walbraid_schemas::pattern::{Pattern, PatternError};
+pub use walbraid_schemas::sql::pattern::{Pattern, PatternError};
 
 use super::options::Options;
 

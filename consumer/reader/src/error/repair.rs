@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use walbraid_schemas::backoff::BackOff;
-use walbraid_schemas::notice::{LaneStop, Stop, StopFacts};
+use walbraid_schemas::process::backoff::BackOff;
+use walbraid_schemas::error::Stop;
 
 /// The pauses between attempts. `walbraid wait` allows 10 s for one that follows a repair.
 const BACK_OFF: BackOff = BackOff {
@@ -18,8 +18,8 @@ const SLOW_PAUSE_MAX: Duration = Duration::from_secs(60);
 pub const FIXED_AFTER_IDLE: Duration = Duration::from_secs(5);
 
 /// Whether two attempts met the same error.
-pub fn is_same_error(one: &LaneStop, other: &LaneStop) -> bool {
-    (&one.stop.detail, &one.stop.hint) == (&other.stop.detail, &other.stop.hint)
+pub fn is_same_error(one: &Stop, other: &Stop) -> bool {
+    one.detail == other.detail && one.hint == other.hint
         && one.identify() == other.identify()
 }
 
@@ -27,25 +27,16 @@ pub fn is_same_error(one: &LaneStop, other: &LaneStop) -> bool {
 #[derive(Clone, Debug)]
 pub struct RepairAttempts {
     pub stop: Stop,
-    facts: StopFacts,
     count: u32,
 }
 
 impl RepairAttempts {
     /// Counts an attempt that failed with `stop`. Another error starts a new count.
-    pub fn count_failure(earlier: Option<&Self>, stop: impl Into<LaneStop>) -> Self {
-        let located: LaneStop = stop.into();
-        let repeated = earlier.filter(|earlier| is_same_error(&earlier.error(), &located));
+    pub fn count_failure(earlier: Option<&Self>, stop: Stop) -> Self {
+        let repeated = earlier.filter(|earlier| is_same_error(&earlier.stop, &stop));
         let count = repeated.map_or(1, |earlier| earlier.count.saturating_add(1));
-        let LaneStop { stop, facts } = located;
-        Self { stop, facts, count }
-    }
-
-    /// The stop with its facts.
-    pub fn error(&self) -> LaneStop {
-        let (stop, facts) = (self.stop.clone(), self.facts.clone());
-        LaneStop { stop, facts }
-    }
+Self { stop, count }
+}
 
     /// Whether the error is new, and so has to be logged.
     pub fn is_new(&self) -> bool {
@@ -65,7 +56,7 @@ impl RepairAttempts {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::notice::FailedTransaction;
+    use walbraid_schemas::error::FailedTransaction;
     use walbraid_schemas::{Lsn, StopKind};
 
     use super::*;
@@ -80,7 +71,7 @@ mod tests {
                 is_skippable: true,
                 cause: cause.to_owned(),
             };
-            LaneStop::at_transaction(Stop::new(StopKind::RowRefused, message), failed)
+            Stop::new(StopKind::RowRefused, message).at_transaction(failed)
         };
         let first = stop("one", 7, Some(Lsn(32)), "a");
         for (other, is_same) in [

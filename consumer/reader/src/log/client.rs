@@ -17,7 +17,7 @@ use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
 use walbraid_kafka::client::{self, BatchCodec, Verbosity};
-use walbraid_kafka::error::{Error, classify_call, classify_refusal};
+use walbraid_kafka::error::{Error, classify_call, refusal};
 
 use crate::error::Failure;
 

@@ -7,7 +7,6 @@
 mod decisions;
 pub(crate) mod merged;
 mod partition;
-pub mod raw;
 mod sizing;
 mod switch;
 
@@ -34,7 +33,6 @@ pub use self::decisions::CommitDecision;
 use self::partition::PartitionSource;
 use self::switch::ClientSwitch;
 use crate::error::Failure;
-use crate::error::known_stops::KnownStops;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::{self, StreamRecordFilter};
 use crate::log::record::{FetchedBatch, FetchedRecord};
@@ -85,20 +83,19 @@ pub struct Reader {
     clients: Clients,
     topic: String,
     partition: i32,
-    stops: KnownStops,
 }
 
 /// A running fetch.
-pub struct Fetch<B = FetchedBatch> {
-    pub batches: mpsc::Receiver<B>,
+pub struct Fetch {
+    pub batches: mpsc::Receiver<FetchedBatch>,
     thread: JoinHandle<()>,
     /// Stops the thread when dropped.
     stop: DropGuard,
 }
 
-impl<B: Send + 'static> Fetch<B> {
+impl Fetch {
     /// Runs `read` on a thread, with the sender of the batches and the signal to stop.
-    fn spawn(read: impl FnOnce(&mpsc::Sender<B>, &CancellationToken) + Send + 'static) -> Self {
+    fn spawn(read: impl FnOnce(&mpsc::Sender<FetchedBatch>, &CancellationToken) + Send + 'static) -> Self {
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
         let stop = CancellationToken::new();
         Self {
@@ -140,33 +137,17 @@ impl Reader {
             clients,
             topic,
             partition,
-            stops: KnownStops::default(),
         })
     }
 
-    /// Makes its fetches note the facts of their stops and notices in `stops`.
-    #[must_use]
-    pub fn with_stops(mut self, stops: KnownStops) -> Self {
-        self.stops = stops;
-        self
-    }
-
     /// Fetches the records of one incarnation from `offset`, until the stream has several lanes.
-    pub fn fetch(&self, incarnation: Incarnation, offset: i64) -> Result<Fetch, Failure> {
-        self.fetch_partition(Some(incarnation), offset)
-    }
-
     /// Without an incarnation, fetches the records of every stream and never asks for a merge.
-    fn fetch_partition<B: From<FetchedBatch> + Send + 'static>(
-        &self,
-        incarnation: Option<Incarnation>,
-        offset: i64,
-    ) -> Result<Fetch<B>, Failure> {
+    pub fn fetch(&self, incarnation: Option<Incarnation>, offset: i64) -> Result<Fetch, Failure> {
         let source = PartitionSource {
             consumer: Arc::clone(&self.consumer),
             topic: self.topic.clone(),
             partition: self.partition,
-            filter: StreamRecordFilter::new(incarnation, offset, &self.stops),
+            filter: StreamRecordFilter::new(incarnation, offset),
             ends_at_lanes: incarnation.is_some(),
             needs_merge: false,
         };
@@ -357,7 +338,7 @@ fn run<B: From<FetchedBatch>>(
     mut source: impl RecordSource,
     mut switch: ClientSwitch,
     stop: &CancellationToken,
-    sender: &mpsc::Sender<B>,
+    sender: &mpsc::Sender<FetchedBatch>,
 ) {
     send_batches(&mut source, &mut switch, stop, sender);
     // An error only means that nothing is assigned.
@@ -370,7 +351,7 @@ fn send_batches<B: From<FetchedBatch>>(
     source: &mut impl RecordSource,
     switch: &mut ClientSwitch,
     stop: &CancellationToken,
-    sender: &mpsc::Sender<B>,
+    sender: &mpsc::Sender<FetchedBatch>,
 ) {
     let send = |batch: FetchedBatch| sender.blocking_send(batch.into());
     let mut unknown = UnknownTopicCount::default();

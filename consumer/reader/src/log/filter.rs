@@ -10,12 +10,12 @@ use bytes::Bytes;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
 use walbraid_kafka::client::read_headers;
-use walbraid_kafka::topic::{UnreadableBatch, check_version};
+use walbraid_kafka::topic::{report_unreadable_batch, check_version};
 use walbraid_schemas::envelope::{self, Envelope};
-use walbraid_schemas::notice::{BatchPosition, LaneStop, Remedy};
-use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
+use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind};
+use walbraid_schemas::avro::frame;
+use walbraid_schemas::envelope::headers;
 
-use crate::error::known_stops::KnownStops;
 use crate::log::record::FetchedRecord;
 
 /// With more tables, the filter forgets which it has seen.
@@ -33,17 +33,15 @@ pub(crate) struct StreamRecordFilter {
     /// The offset after the last record of any kind.
     next_offset: i64,
     unsupported: Option<Stop>,
-    stops: KnownStops,
     /// The claims and fingerprints of the tables that records have used.
     seen_tables: HashSet<(i64, i64)>,
 }
 
 impl StreamRecordFilter {
-    /// A filter for a read that starts at `offset`. It notes the facts of stops in `stops`.
+    /// A filter for a read that starts at `offset`.
     pub(crate) fn new(
         incarnation: Option<Incarnation>,
         offset: i64,
-        stops: &KnownStops,
     ) -> StreamRecordFilter {
         StreamRecordFilter {
             own: incarnation.map(|own| (own, headers::key("", own))),
@@ -51,7 +49,6 @@ impl StreamRecordFilter {
             other: None,
             next_offset: offset,
             unsupported: None,
-            stops: stops.clone(),
             seen_tables: HashSet::new(),
         }
     }
@@ -94,22 +91,8 @@ impl StreamRecordFilter {
 
     /// Whether a poll's error reports an unreadable batch. If so, [`Self::error`] names it.
     pub(crate) fn is_unreadable(&mut self, error: &KafkaError, topic: &str, lane: i32) -> bool {
-        let (partition, offset) = (lane, self.next_offset);
-        let batch = BatchPosition { partition, offset };
-        let stop = UnreadableBatch::stop(error, topic, partition, offset);
-        self.unsupported = stop.map(|stop| self.stops.note(LaneStop::at_batch(stop, batch)));
+self.unsupported = report_unreadable_batch(error, topic, lane, self.next_offset);
         self.unsupported.is_some()
-    }
-
-    /// If the record is a notice, notes the remedy from its header.
-    pub(crate) fn note_remedy(&self, message: &BorrowedMessage<'_>, record: &FetchedRecord) {
-        if let Ok(envelope) = &record.envelope
-            && let Body::Notice(notice) = &envelope.body
-        {
-            let header = read_headers(message).find(|(name, _)| *name == headers::REMEDY);
-            let remedy = Remedy::of_notice(notice, header.map(|(_, value)| value));
-            self.stops.note_notice(notice, remedy);
-        }
     }
 
     /// Gives a record its schema copies. A claim copies a schema at its first use, so the headers

@@ -25,9 +25,8 @@
 //! a standby does not have to wait for the session timeout.
 
 use std::os::unix::net::UnixDatagram;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc as std_mpsc};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc as std_mpsc;
 use std::time::{Duration, Instant};
 
 use rdkafka::bindings::rd_kafka_resp_err_t as RespErr;
@@ -40,7 +39,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_kafka::client::{self, Verbosity};
 use walbraid_kafka::error::refusal;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 
 use crate::error::Failure;
 use crate::log::client::Clients;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::merge::Source;
+use walbraid_schemas::chain::merge::Source;
 use walbraid_schemas::{LinkKind, Lsn, Part};
 
 use crate::metrics::LaneMetrics;

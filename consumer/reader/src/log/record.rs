@@ -5,9 +5,11 @@
 use bytes::Bytes;
 use rdkafka::message::{BorrowedMessage, Message};
 use walbraid_kafka::client::read_headers;
-use walbraid_schemas::lanes::{LaneInfo, Layout};
-use walbraid_schemas::schema_copy::{HEADER_PREFIX, PartPosition};
-use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
+use walbraid_schemas::envelope::schema_copy::{HEADER_PREFIX, PartPosition};
+use walbraid_schemas::{Envelope, Stop, StopKind, inventory};
+use walbraid_schemas::envelope::{self, sequences};
+use walbraid_schemas::avro::frame;
 
 use crate::error::Failure;
 use crate::log::release::ReadingEnd;

@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::envelope::{TableRef, Version};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::recent::RecentMap;
-use walbraid_schemas::schema_copy::{Collector, PartPosition};
+use walbraid_schemas::envelope::schema_copy::{Collector, PartPosition};
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::table::Table;
 

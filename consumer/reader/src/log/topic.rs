@@ -3,7 +3,7 @@
 
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{SET_UP_OR_RESYNC, Stop, StopKind};
+use walbraid_schemas::error::{SET_UP_OR_RESYNC, Stop, StopKind};
 
 use crate::error::Failure;
 

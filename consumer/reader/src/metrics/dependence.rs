@@ -174,7 +174,7 @@ mod tests {
     use super::*;
     use crate::error::Cause;
     use crate::metrics::Metrics;
-    use crate::metrics::copies::CopySample;
+    use crate::metrics::table_sync::CopySample;
 
     #[test]
     fn alerts_and_dashboard_ask_for_what_is_exposed() {

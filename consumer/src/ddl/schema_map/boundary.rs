@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use walbraid_catalog::{ObjectLabel, former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, ReportedName, SchemaChange};
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
@@ -19,7 +19,7 @@ use walbraid_subscriber::store::schema_maps::{self, describe_foreign_target};
 
 use super::{build_report, has_schema, is_trusted};
 use crate::ddl::context::DdlContext;
-use crate::ddl::copies::CopyLedger;
+use crate::ddl::table_sync::CopyLedger;
 use crate::table_sync::writers::written_by;
 
 /// The owner of schema `$1`, and whether the schema holds an extension.
@@ -212,7 +212,7 @@ impl StreamBoundary {
         };
         let hint = if can_follow {
             format!(
-                "Run `ALTER SCHEMA {} RENAME TO {}` on the subscriber, and restart the consumer. \
+                "Run `ALTER SCHEMA {} RENAME TO {}` on the subscriber. \
                  The schema becomes \"{from}\" again when the publisher renames it back.",
                 identifier(from),
                 identifier(to)

@@ -8,7 +8,7 @@ use walbraid_catalog::ObjectLabel;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
@@ -164,7 +164,7 @@ fn refuse_schema(subject: &ChangeSubject, present: &InstalledExtension) -> Failu
     let stop = Stop::new(StopKind::SubscriberShape, message)
         .detail("A database has each extension once, and \"subscriber.schemas\" does not move it.")
         .hint(format!(
-            "Run `ALTER EXTENSION {} SET SCHEMA {}` on the subscriber, and restart the consumer. \
+            "Run `ALTER EXTENSION {} SET SCHEMA {}` on the subscriber. \
              Keep the extension in that schema on all publishers.",
             identifier(&subject.name),
             identifier(&subject.schema)

@@ -6,7 +6,7 @@
 use walbraid_catalog::{NOT_EVALUATED, ObjectId, ObjectKind, ObjectLabel};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, SchemaChange};
-use walbraid_schemas::quote::qualified;
+use walbraid_schemas::sql::quote::qualified;
 use walbraid_subscriber::database::catalog::Session;
 
 use crate::ddl::schema_change::ChangeApplier;

@@ -21,7 +21,6 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use walbraid_apply::resolution::offer_skip;
 use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_apply::transaction::unit::Ending;
 use walbraid_reader::error::{Failure, in_time};
@@ -30,7 +29,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::chain::{Position, Verdict};
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part};
-use walbraid_schemas::notice::{FailedTransaction, LaneStop};
+use walbraid_schemas::error::FailedTransaction;
 use walbraid_schemas::schema_map::OnPublisher;
 
 use super::outlet::MapperOutlet;
@@ -152,8 +151,7 @@ impl RecordMapper {
                     is_skippable: true,
                     cause: stop.message.clone(),
                 };
-                let located = LaneStop::at_transaction(offer_skip(stop, xid, commit_lsn), failed);
-                Err(Failure::Definite(self.stops.note(located)))
+Err(Failure::Definite(stop.at_transaction(failed)))
             }
             (failure @ (Failure::Shutdown | Failure::Definite(_)), _) => Err(failure),
             (failure, _) => Err(end_epoch(Some(failure), outlet).await),

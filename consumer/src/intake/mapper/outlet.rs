@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::engine::InputRecord;
+use walbraid_apply::transaction::record::Record;
 use walbraid_reader::error::Failure;
 
 use super::MapperOutput;
@@ -25,7 +25,7 @@ pub(super) struct MapperOutlet {
     /// What there was no room for yet, oldest first.
     waiting: VecDeque<MapperOutput>,
     /// Records behind that.
-    ready: Vec<InputRecord>,
+    ready: Vec<Box<Record>>,
 }
 
 impl MapperOutlet {
@@ -50,7 +50,7 @@ impl MapperOutlet {
     }
 
     /// The next record.
-    pub(super) fn push(&mut self, record: InputRecord) {
+    pub(super) fn push(&mut self, record: Box<Record>) {
         self.ready.push(record);
     }
 

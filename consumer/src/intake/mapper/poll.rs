@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::hold::Request;
-use walbraid_subscriber::out_of_sync::MarkProbe;
+use walbraid_subscriber::marks::MarkProbe;
 
 use super::RecordMapper;
 use super::outlet::MapperOutlet;

@@ -13,7 +13,7 @@ use walbraid_reader::log::release::ReleaseRule;
 use walbraid_reader::log::seek::{SeekFallback, Start};
 use walbraid_reader::log::topic;
 use walbraid_schemas::chain::{self, Position};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 
 use super::log_end::LogEnd;
 use crate::intake::mapper::{BATCHES_MAX, MapperOutput, RecordMapper};
@@ -99,7 +99,7 @@ impl LogReader {
 
     /// Starts the mapper task.
     pub(super) fn start(&mut self, start: Start) -> Result<(), Failure> {
-        let fetch = self.reader.fetch(self.position.incarnation, start.offset)?;
+        let fetch = self.reader.fetch(Some(self.position.incarnation), start.offset)?;
         self.map(fetch, start.in_chain())
     }
 

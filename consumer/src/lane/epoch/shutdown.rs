@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_subscriber::store::lanes::state::LaneState;
 
 use super::{Epoch, EpochEnd};
 use crate::lane::isolation::Replan;
-use crate::lane::stop_retry::{is_retried, waits_for_repair, without_restart};
+use crate::lane::stop_retry::{is_retried, waits_for_repair, advise};
 
 /// How long the last flush may take, the last offset commit, and the word why a lane is not
 /// applied: none is needed for what is right, and whoever asked for the end waits.
@@ -53,9 +53,6 @@ impl Epoch<'_> {
         let state = match &end {
             Ok(EpochEnd::Finished | EpochEnd::InputEnded(_)) => Some(self.given_back()),
             Ok(EpochEnd::Paused) => Some(LaneState::Running),
-            Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) if will_retry => {
-                Some(LaneState::Stopped(without_restart(stop)))
-            }
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
                 Some(LaneState::Stopped(stop.clone()))
             }

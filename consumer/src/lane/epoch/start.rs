@@ -41,7 +41,7 @@ use crate::lane::maintenance::{Maintenance, TableCleanup};
 use crate::lane::peers::PeerConnection;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
-use crate::lane::stop_retry::{waits_for_repair, without_restart};
+use crate::lane::stop_retry::{waits_for_repair, advise};
 use crate::table_sync::gate::GateWatch;
 use crate::worker::loss::SessionErrorSlot;
 use crate::worker::pool::{BundleConfig, PoolConfig, WorkerPool};
@@ -55,15 +55,9 @@ pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
                 true => LaneState::Retrying {
                     reason: stop.message.clone(),
                 },
-                false if waits_for_repair(lane, stop.kind) => {
-                    LaneState::Stopped(without_restart(stop))
-                }
-                false => LaneState::Stopped(stop.clone()),
-            };
-            let facts = lane.held.find_facts(&state);
-            state
-                .write(&sql, lane.owner, &lane.member, facts.as_ref())
-                .await?;
+false => LaneState::Stopped(advise(stop, waits_for_repair(lane, stop.kind))),
+};
+state.write(&sql, lane.owner, &lane.member).await?;
         }
         Ok::<_, Failure>(sql.close().await?)
     };
@@ -165,7 +159,7 @@ impl<'a> Epoch<'a> {
             blocked: BlockWatch::new(),
             began: Instant::now(),
             engine,
-            outputs: Vec::new(),
+            actions: Vec::new(),
             wider: None,
             input_end: None,
             settling: None,
@@ -304,7 +298,6 @@ async fn open(
         Some(_) => Reader::open_merged(&lane.clients, topic, &lane.bundle.lanes)?,
         None => Reader::open_running(&lane.clients, topic, lane.partition())?,
     };
-    let reader = reader.with_stops(lane.held.known.clone());
     let workers = lane.config.apply.workers.initial();
     let config = PoolConfig {
         config: &lane.config,

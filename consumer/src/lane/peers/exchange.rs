@@ -14,7 +14,7 @@ use walbraid_apply::engine::{Activity, Watermark};
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 use walbraid_subscriber::store::streams::Stream;
 use walbraid_subscriber::store::watermarks::{PublishedWatermark, RowKey, WatermarkTable};
 
@@ -72,9 +72,7 @@ impl LocalEngine {
     fn end_epoch(&self, stop: &Stop) {
         let (events, loss) = &self.lost;
         loss.record(Failure::Definite(stop.clone()));
-        let _ = events.send(Event::SessionLost {
-            worker: WorkerId(0),
-        });
+        let _ = events.send(Event::SessionLost);
     }
 }
 

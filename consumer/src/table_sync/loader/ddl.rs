@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_schemas::backoff::BackOff;
+use walbraid_schemas::process::backoff::BackOff;
 use walbraid_subscriber::store::deferred::{self, DeferredRow};
 use walbraid_wire::Sql;
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
+use walbraid_kafka::table_sync::{ChunkReader, Control, Fetched, SideTopics};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::StopKind;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
-use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Entry, Id, Message};
+use walbraid_schemas::table_sync::{Chunk, ChunkHeader, CopyFailure, Entry, Id, Message};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;

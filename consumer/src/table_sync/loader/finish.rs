@@ -13,9 +13,9 @@ use std::sync::atomic::AtomicU64;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::marks;
 use walbraid_subscriber::store::table_sync::cause::CopyCause;
 use walbraid_subscriber::store::table_sync::steps;
@@ -92,7 +92,7 @@ async fn finish_table(
     };
     if let Some(reason) = reason {
         let mark = Mark::with_cause(row.name.clone(), MarkCause::UnfinishedCopy, reason);
-        out_of_sync::insert(control, &context.stream.name, &mark).await?;
+        marks::insert(control, &context.stream.name, &mark).await?;
         marks::copies::cancel_repair(control, row.id).await?;
     }
     ddl_order::run_table(sql, context, &row.name).await?;

@@ -10,9 +10,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::StopKind;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::parked;
 use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
@@ -158,5 +158,5 @@ async fn forget(session: &Session, context: &LoaderContext, row: &SyncRow) -> Re
     }
     let reason = "on the publisher, it was no longer published when it was to be copied";
     let mark = Mark::with_cause(name, MarkCause::Removed, reason);
-    out_of_sync::insert(session, stream, &mark).await
+    marks::insert(session, stream, &mark).await
 }

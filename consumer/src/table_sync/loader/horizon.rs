@@ -10,7 +10,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use walbraid_reader::error::Failure;
-use walbraid_schemas::snapshot::Id;
+use walbraid_schemas::table_sync::Id;
 use walbraid_subscriber::store::table_sync::horizon;
 use walbraid_subscriber::store::tracking;
 use walbraid_wire::Sql;

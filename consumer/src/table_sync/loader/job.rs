@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::snapshot::{Chunk, TableCopy};
+use walbraid_schemas::table_sync::{Chunk, TableCopy};
 use walbraid_subscriber::sequences;
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 

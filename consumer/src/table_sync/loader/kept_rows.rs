@@ -13,11 +13,11 @@ mod tally;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::StopKind;
 use walbraid_schemas::inventory::OmittedRemovals;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::table::Identity;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::extents::PublishedExtents;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::extents::PublishedExtents;
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::marks::copies::claim_for_copy;
 use walbraid_subscriber::store::table_sync::cause::CopyCause;
 
@@ -154,6 +154,6 @@ pub(super) async fn report(
     let reason = format!("a copy has kept {count} of its rows, which the publisher lacks; {doubt}");
     let mark = Mark::with_cause(row.name.clone(), MarkCause::Withheld, reason);
     // An existing mark would keep its reason.
-    out_of_sync::clear(session, &context.stream.name, &mark).await?;
-    out_of_sync::insert(session, &context.stream.name, &mark).await
+    marks::clear(session, &context.stream.name, &mark).await?;
+    marks::insert(session, &context.stream.name, &mark).await
 }

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::table_sync::{Chunk, Id, TableCopy};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::statistics::{self, ANALYZE_LOCK_TIMEOUT_MS};
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::table_sync::cause::{self, CopyCause};
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 use walbraid_subscriber::store::table_sync::{filled, steps};
@@ -257,7 +258,7 @@ async fn complete_automatic(
     let mark = Mark::with_cause(row.name.clone(), MarkCause::Withheld, reason)
         .about(kept_rows::MIGRATED_COLUMNS)
         .seen_at(load.offered.lsn);
-    out_of_sync::insert(session, &context.stream.name, &mark).await?;
+    marks::insert(session, &context.stream.name, &mark).await?;
     commit(session).await?;
     Err(Failure::Definite(
         Stop::new(StopKind::SubscriberShape, why).hint(mark.hint()),

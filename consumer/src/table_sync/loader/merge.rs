@@ -14,10 +14,10 @@
 use std::time::{Duration, SystemTime};
 
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::quote;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::table_sync::horizon::{
     CopyHorizon, MergeFacts, read_merge_facts, stamp_merge,
 };
@@ -228,5 +228,5 @@ async fn mark(
         return Ok(());
     };
     let mark = Mark::with_cause(row.name.clone(), MarkCause::Overwritten, reason);
-    out_of_sync::insert(session, &context.stream.name, &mark).await
+    marks::insert(session, &context.stream.name, &mark).await
 }

@@ -4,7 +4,7 @@
 //! the values of each row return to one row with the same published values.
 
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
 
 use super::plan::LoadPlan;

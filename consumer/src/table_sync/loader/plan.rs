@@ -17,15 +17,16 @@ use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::snapshot::TableCopy;
-use walbraid_schemas::snapshot::binary::{self, ColumnTypes};
-use walbraid_schemas::{StopKind, Table, quote};
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::table_sync::TableCopy;
+use walbraid_schemas::table_sync::binary::{self, ColumnTypes};
+use walbraid_schemas::{StopKind, Table};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_subscriber::database::extensions::{self, ExtensionTable};
 use walbraid_subscriber::database::target;
-use walbraid_subscriber::out_of_sync::narrowing::NarrowedColumn;
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::narrowing::NarrowedColumn;
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -307,7 +308,7 @@ pub(crate) async fn mark_narrowed(
         let name = TableName::new(&*mapped.table().schema, &*mapped.table().name);
         let mark =
             Mark::with_cause(name, MarkCause::Narrowed, narrowed.reason()).about(narrowed.column());
-        out_of_sync::insert(session, stream, &mark).await?;
+        marks::insert(session, stream, &mark).await?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::out_of_sync::{self, Mark, REPAIR_HINT};
+use walbraid_subscriber::marks::{self, Mark, REPAIR_HINT};
 use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
@@ -25,7 +25,7 @@ pub(super) async fn request(
     active: HashSet<&TableName>,
 ) -> Result<bool, Failure> {
     let (stream, options) = (&context.stream.name, &context.options);
-    let mut marks = out_of_sync::read(sql, stream).await?;
+    let mut marks = marks::read(sql, stream).await?;
     let history = RowHistory::of(&marks);
     marks.retain(|mark| {
         table_sync::is_copied_automatically(mark, options) && !active.contains(&mark.table)
@@ -75,7 +75,7 @@ pub(super) async fn request(
             "table {table} is out of sync, but is not copied automatically, because {why}"
         );
         for mark in &marks {
-            out_of_sync::withhold(sql, stream, mark, &why.to_string()).await?;
+            marks::withhold(sql, stream, mark, &why.to_string()).await?;
         }
     }
     table_sync::request(sql, stream, &safe, Reason::OutOfSync).await?;

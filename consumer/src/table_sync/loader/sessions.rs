@@ -9,7 +9,8 @@ use tokio_postgres::error::DbError;
 use walbraid_apply::change::failure::{self, ServerFailure};
 use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{

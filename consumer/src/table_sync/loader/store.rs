@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
-use walbraid_reader::metrics::copies::CopySample;
+use walbraid_reader::metrics::table_sync::CopySample;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::database::encoding::legible;
 use walbraid_subscriber::store::lanes::copies::{LanePositions, read_positions};

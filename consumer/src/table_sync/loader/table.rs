@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::snapshot::{Id, TableCopy};
+use walbraid_schemas::table_sync::{Id, TableCopy};
 
 use super::backlog::BacklogTrend;
 use super::ddl_order::StatementGroup;

@@ -3,7 +3,7 @@
 use tokio_postgres::types::Type;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::extensions::USER_ROWS;
 use walbraid_subscriber::store::table_sync::filled;
 use walbraid_wire::Sql;

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::marks::Mark;
 
 /// Where a table's first rows came from.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

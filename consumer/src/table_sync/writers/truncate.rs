@@ -10,7 +10,8 @@ use walbraid_apply::mapping::Mapped;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Change, Table, quote};
+use walbraid_schemas::{Change, Table};
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
 use super::content::test_rows_outside;
@@ -29,7 +30,7 @@ FROM reached JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnames
 const IS_NEW_ROW: &str = "walbraid.is_own_write(xmin)";
 
 const HINT: &str = "To keep the other rows, skip the transaction and delete this publisher's rows \
-    yourself. If all rows may go, empty the table on the subscriber and restart the consumer. See \
+    yourself. If all rows may go, empty the table on the subscriber. See \
     `walbraid help shared-tables`.";
 
 /// The numbers of the tables that the changes truncate.

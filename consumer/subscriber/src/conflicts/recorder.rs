@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 use walbraid_reader::config::{Config, ConflictType, Options, Rules};
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::notice::LaneStop;
+use walbraid_schemas::error::Stop;
 use walbraid_wire::Sql;
 
 use super::feedback::FeedbackExchange;
@@ -117,7 +117,7 @@ impl ConflictRecorder {
     pub async fn finish(
         &mut self,
         sql: &Sql,
-        stop: &LaneStop,
+        stop: &Stop,
         lane: u32,
         is_retry: bool,
     ) -> Result<(), Failure> {

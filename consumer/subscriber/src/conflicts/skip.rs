@@ -6,7 +6,7 @@ use tokio_postgres::types::{PgLsn, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::require_schema;

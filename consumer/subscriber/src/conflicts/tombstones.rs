@@ -8,7 +8,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Statement};
 use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::feedback::Message;

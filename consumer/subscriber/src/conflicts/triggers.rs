@@ -17,11 +17,11 @@ use serde_json::{Value, json};
 use walbraid_reader::config::{ConflictType, Options, Rules};
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::Table;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
-use crate::out_of_sync;
+use crate::marks;
 use crate::store::schema::{self, SchemaFeature};
 
 /// The watcher rests so many times as long as its look at the catalog took.
@@ -161,7 +161,7 @@ impl TriggerWatcher {
         options: &Options,
         published: &[&Table],
     ) -> Result<Vec<UntrackedTable>, Failure> {
-        let stored = out_of_sync::published_tables(sql, stream).await?;
+        let stored = marks::published_tables(sql, stream).await?;
         let stored = stored
             .iter()
             .flatten()

@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error};
-use walbraid_schemas::extensions::{
-    SCHEDULER_RELATIONS, SCHEDULER_SCHEMA, SCHEDULER_TABLES, is_scheduler_name,
-};
+use walbraid_schemas::sql::extensions::{SCHEDULER_RELATIONS, SCHEDULER_SCHEMA, SCHEDULER_TABLES, is_scheduler_name};
 use walbraid_schemas::inventory::TableName;
 
 /// A subquery for [`ExtensionTable::user_rows`] of the table `c`. The declaration is the end of a

@@ -35,8 +35,8 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 use walbraid_reader::error::{Cause, Failure, in_time};
-use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Incarnation, RECREATE_STREAM};
 use walbraid_wire::Connection;
 

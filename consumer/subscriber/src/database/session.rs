@@ -17,7 +17,7 @@
 use std::time::{Duration, Instant};
 
 use walbraid_reader::error::Failure;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::{
     CancelToken, ConnectOptions, Connection, Error, Receiver, Sender, ServerVersion, Sql, SqlState,
     Startup, TransactionStatus, no_pooler,

@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join;
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_schemas::notice::StopKind;
+use walbraid_schemas::error::StopKind;
 use walbraid_wire::{ConnectOptions, Sql, sql};
 
 /// Settings of the side session.

@@ -9,9 +9,10 @@ use walbraid_apply::mapping::{
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::extensions::is_scheduler_name;
+use walbraid_schemas::sql::extensions::is_scheduler_name;
 use walbraid_schemas::table::Table;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;

@@ -2,8 +2,9 @@
 
 use tokio_postgres::Row;
 use walbraid_apply::table::relation::Relation;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 use super::published::{Published, TABLES};
 

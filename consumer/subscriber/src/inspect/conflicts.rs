@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use tokio_postgres::Client;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 pub use self::tracking::delete_tracking;

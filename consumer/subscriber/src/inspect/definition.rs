@@ -2,8 +2,8 @@
 
 use walbraid_apply::mapping::{Mapped, MappingError};
 use walbraid_reader::config::Options;
-use walbraid_schemas::finding::{CheckId, Finding};
-use walbraid_schemas::quote;
+use walbraid_schemas::error::finding::{CheckId, Finding};
+use walbraid_schemas::sql::quote;
 
 use super::published::{Published, TABLES};
 

@@ -4,7 +4,7 @@ use tokio_postgres::Row;
 use walbraid_apply::mapping::{LeafIdentity, Mapped};
 use walbraid_apply::table::lookup::Lookup;
 use walbraid_schemas::Identity;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use super::published::Published;
 

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use tokio_postgres::types::{FromSql, Oid};
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::{LeafIdentity, ValueType};
-use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
-use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
-use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
+use walbraid_schemas::{Carrier, Column, Identity, Table};
+use walbraid_schemas::sql::quote;
 use walbraid_wire::fetch_listing;
 
 use crate::database::catalog::leaves;

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sequences::SequenceName;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::envelope::sequences::SequenceName;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 use super::published::Published;
 use crate::sequences::{catalog, polls};

@@ -12,8 +12,8 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
-use walbraid_schemas::finding::{CheckId, Finding};
-use walbraid_schemas::quote;
+use walbraid_schemas::error::finding::{CheckId, Finding};
+use walbraid_schemas::sql::quote;
 
 use super::published::Published;
 use super::replicated_sequences::applied_tables;

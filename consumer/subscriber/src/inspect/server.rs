@@ -5,7 +5,7 @@
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE, Sql};
 

@@ -7,7 +7,7 @@ use walbraid_apply::mapping::Target;
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_wire::Sql;
 
 use super::published::{Published, TABLES, query_each};

@@ -6,7 +6,7 @@
 use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::published::Published;

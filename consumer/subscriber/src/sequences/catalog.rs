@@ -9,8 +9,8 @@ use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error, Row, ToStatement};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote;
-use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
+use walbraid_schemas::sql::quote;
+use walbraid_schemas::envelope::sequences::{SEQUENCE_USES, SequenceName};
 
 use super::definition::SequenceDefinition;
 use super::range::ValueRange;

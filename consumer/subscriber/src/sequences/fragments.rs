@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use walbraid_schemas::fragments::FragmentList;
+use walbraid_schemas::envelope::fragments::FragmentList;
 use walbraid_schemas::{Lsn, Part};
 
 /// Incomplete rows kept at one time.

@@ -6,7 +6,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::{Oid, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use super::catalog::{self, FedColumn};
 use super::last_values;

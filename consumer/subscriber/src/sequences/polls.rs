@@ -16,8 +16,9 @@ use futures_util::future::join_all;
 use tokio_postgres::{Client, Statement};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
-use walbraid_schemas::{LinkKind, Part, quote};
+use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceName};
+use walbraid_schemas::{LinkKind, Part};
+use walbraid_schemas::sql::quote;
 
 use super::catalog::{self, LocalSequence};
 use super::rows::RowTracker;
@@ -283,7 +284,7 @@ impl PendingValue {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::sequences::SequenceValue;
+    use walbraid_schemas::envelope::sequences::SequenceValue;
 
     use super::*;
     use walbraid_reader::config::Pattern;

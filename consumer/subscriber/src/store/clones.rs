@@ -4,7 +4,7 @@ use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_wire::Sql;
 
 use super::marks::{self, Mark};

@@ -3,7 +3,7 @@
 //! The statements of [`super::table_sync::steps`] delete them.
 
 use walbraid_reader::error::Failure;
-use walbraid_schemas::snapshot::ChunkHeader;
+use walbraid_schemas::table_sync::ChunkHeader;
 
 use crate::database::catalog::Session;
 

@@ -12,7 +12,8 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{PgLsn, ToSql, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, StopKind, quote};
+use walbraid_schemas::{Lsn, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
 use super::schema::{self, SchemaFeature};

@@ -11,7 +11,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::{PgLsn, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use crate::store::schema;
 use crate::store::streams::{self, HAS_NO_STREAM, StreamEnd};

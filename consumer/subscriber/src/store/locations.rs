@@ -6,7 +6,7 @@
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 
 use crate::store::schema;
 

@@ -10,8 +10,8 @@ use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::quote;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
 pub use self::mark::{ClearCondition, Mark, NARROWED, REPAIR_HINT};

@@ -8,7 +8,8 @@ use std::collections::HashSet;
 use tokio_postgres::types::{Oid, PgLsn};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, quote};
+use walbraid_schemas::Lsn;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
 use crate::database::catalog::Session;

@@ -12,8 +12,8 @@ pub mod state_role;
 
 use tokio_postgres::{Client, Error};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::quote;
+use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 
 /// The version that this process installs and understands.
 pub const VERSION: i32 = 9;

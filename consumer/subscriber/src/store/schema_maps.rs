@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -18,8 +18,8 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::incarnation::Incarnation;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::sql::quote::literal;
 
 pub(super) use self::ends::may_read;
 pub use self::ends::{

@@ -3,7 +3,7 @@
 use tokio_postgres::error::SqlState;
 use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema::{self, STEPS};
-use walbraid_schemas::finding::Statement;
+use walbraid_schemas::error::finding::Statement;
 
 use super::Place;
 

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use walbraid_schemas::frame;
+use walbraid_schemas::avro::frame;
 
 use super::events::{ChangeWriter, EventRow};
 use super::{TableEncoder, read_row};

@@ -2,7 +2,7 @@
 
 use walbraid_debezium::{ColumnMask, MaskKind};
 use walbraid_schemas::Stop;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
 
 use super::{

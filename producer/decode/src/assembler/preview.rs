@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
 
-use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::{Lsn, Table};
 
 use super::{Assembler, AssemblerState};

@@ -4,7 +4,7 @@
 //! change always carries the shape that was valid at its place in the WAL. Names of types are
 //! resolved here, because a later Type message could give an oid another name.
 
-use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::{Carrier, Column, Identity, Lsn, Table};
 
 use crate::decoder::type_names::{TypeNames, qualified};

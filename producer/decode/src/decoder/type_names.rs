@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 /// The types of one replication stream.
 #[derive(Clone, Debug, Default)]

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_schemas::change_lsns::{LSN_BYTES_MAX, MESSAGE_BYTES_MAX, append_lsns};
+use walbraid_schemas::envelope::change_lsns::{LSN_BYTES_MAX, MESSAGE_BYTES_MAX, append_lsns};
 use walbraid_schemas::envelope::{ChangeDatum, EncodeError, LargeChange};
 use walbraid_schemas::{Change, Fragment, LinkKind, Lsn, Origin, Part, TableRef};
 

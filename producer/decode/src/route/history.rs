@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
 use walbraid_schemas::Lsn;
-use walbraid_schemas::lanes::{Cause, Dependency};
+use walbraid_schemas::envelope::lanes::{Cause, Dependency};
 
 /// A link's lane, and the LSN that the lane has reached once the link is applied.
 pub(super) type LaneWrite = (u32, Lsn);

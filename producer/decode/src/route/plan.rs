@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use walbraid_schemas::Identity;
-use walbraid_schemas::lanes::{Cause, KeyKind, Rules, TrackedKey};
+use walbraid_schemas::envelope::lanes::{Cause, KeyKind, Rules, TrackedKey};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::catalog::{ForeignKey, TableKeys};

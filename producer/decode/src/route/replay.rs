@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use walbraid_schemas::lanes::{Cause, Dependency, LaneInfo, TRACKED_MAX, TrackedKey};
+use walbraid_schemas::envelope::lanes::{Cause, Dependency, LaneInfo, TRACKED_MAX, TrackedKey};
 use walbraid_schemas::{Change, Column, LinkKind, Lsn, OldKind, Part, Table, Value, row};
 
 use super::Router;

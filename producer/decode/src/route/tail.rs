@@ -8,7 +8,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
-use walbraid_schemas::lanes::{Dependency, LaneInfo, Layout, TrackedKey};
+use walbraid_schemas::envelope::lanes::{Dependency, LaneInfo, Layout, TrackedKey};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part, TableRef};
 
 /// Some of the newest records of one lane.

@@ -10,7 +10,7 @@ use walbraid_decode::{
     Begin, Change, ChangeKind, Commit, Datum, Encoder, Event, LinkPart, LogicalMessage, OldTuple,
     Relation, Settled, Tuple,
 };
-use walbraid_schemas::lanes::{Cause, KeyKind, LaneInfo, Layout, Rules};
+use walbraid_schemas::envelope::lanes::{Cause, KeyKind, LaneInfo, Layout, Rules};
 use walbraid_schemas::{Carrier, Column, Identity, LinkKind, Lsn, Table, TableRef};
 
 /// Each table has the columns `tenant`, `id` and `other`: its name, key, and type of `id`.

@@ -1,6 +1,6 @@
 //! Which schemas a claim inherits, and how far back it reads for them.
 
-use walbraid_schemas::fingerprint;
+use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::table::Identity;
 
 use super::*;

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use walbraid_schemas::{Lsn, quote};
+use walbraid_schemas::Lsn;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::replication::{ReplicationOptions, XLogData};
 use walbraid_wire::{Connection, Error, Startup};
 

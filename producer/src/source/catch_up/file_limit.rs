@@ -3,8 +3,8 @@
 //! The WAL range does not bound that file, because a batch holds its values uncompressed. Batches
 //! therefore run only under `temp_file_limit`, and the walsender takes over if one exceeds it.
 
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes};
 use walbraid_schemas::Lsn;
-use walbraid_schemas::snapshot::binary::{HEADER, TRAILER};
+use walbraid_schemas::table_sync::binary::{HEADER, TRAILER};
 use walbraid_wire::Error;
 use walbraid_wire::replication::XLogData;
 

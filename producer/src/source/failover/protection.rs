@@ -5,7 +5,7 @@
 //! `publisher.failover` is `true`.
 
 use tokio_postgres::Client;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_wire::Error;
 
 use super::cluster::{ClusterFacts, HostFacts, PrimaryFacts};

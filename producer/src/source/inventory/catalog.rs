@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use tokio_postgres::Row;
-use walbraid_schemas::fingerprint;
+use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName, TableTrail};
 use walbraid_wire::{Error, Sql};
 

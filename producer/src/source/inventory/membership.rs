@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::iter::successors;
 
-use walbraid_schemas::fingerprint;
+use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::inventory::{Member, MemberColumn, OmittedRemovals};
 
 use super::catalog::{

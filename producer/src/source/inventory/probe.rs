@@ -8,7 +8,7 @@
 //! that were written in the DDL's own transaction, and the first row of a new file.
 
 use walbraid_schemas::inventory::{Entry, RowAge, Storage};
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::{Error, Sql};
 
 use super::catalog::{CatalogTable, CommandStamp};

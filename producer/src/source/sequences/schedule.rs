@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use walbraid_schemas::sequences::{SequenceBatch, SequenceName, SequenceValue};
+use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceName, SequenceValue};
 
 /// The time between rounds grows with the sequences, which limits rounds to about 1 kB/s.
 const ROUND_INTERVAL_MIN: Duration = Duration::from_secs(10);

@@ -361,7 +361,7 @@ impl SlotReader {
         self.context.metrics.catch_up.active.set(0);
         ended.map_err(|failure| {
             self.pause_after_failure(started);
-            match failure.as_definite().map(|(stop, _)| stop.kind) {
+            match failure.as_definite().map(|stop| stop.kind) {
                 Some(StopKind::Spool | StopKind::DiskFull | StopKind::Undecodable) => {
                     ProducerFailure::Transient(RetryCause::Publisher, failure.into())
                 }

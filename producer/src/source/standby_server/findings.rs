@@ -4,8 +4,9 @@
 //! keeps that feedback in force while the standby is disconnected.
 
 use tokio_postgres::types::Type;
-use walbraid_schemas::finding::{CheckId, Finding};
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::error::finding::{CheckId, Finding};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_wire::{Error, Sql};
 
 use super::replay::MAY_LOG_SNAPSHOT;

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 
 use walbraid_decode::route::{KEYS_MAX_DEFAULT, Router};
 use walbraid_decode::{Event, Relation};
-use walbraid_schemas::lanes::{Layout, Rules};
+use walbraid_schemas::envelope::lanes::{Layout, Rules};
 use walbraid_schemas::{LinkKind, Lsn, TableRef};
 
 use self::recovery::{HistoryRecovery, RoutingPlan};

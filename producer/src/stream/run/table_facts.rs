@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use walbraid_decode::{ChangeKind, Relation};
-use walbraid_schemas::fingerprint;
+use walbraid_schemas::avro::fingerprint;
 
 use super::ReplicationLoop;
 use crate::error::ProducerFailure;

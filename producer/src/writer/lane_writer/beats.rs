@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use walbraid_schemas::inventory::{self, Inventory, InventoryDelta};
-use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::sequences::{self, SequenceBatch};
+use walbraid_schemas::envelope::lanes::LaneInfo;
+use walbraid_schemas::envelope::sequences::{self, SequenceBatch};
 use walbraid_schemas::{Body, Heartbeat, Lsn};
 
 use super::ClaimedLanes;

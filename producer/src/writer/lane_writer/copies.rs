@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::schema_copy::COMPLETE_HEADER;
+use walbraid_schemas::envelope::lanes::LaneInfo;
+use walbraid_schemas::envelope::schema_copy::COMPLETE_HEADER;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Body, Fragment, Lsn, Part, Stop, StopKind, Table, TableRef};
 

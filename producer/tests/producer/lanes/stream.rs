@@ -12,8 +12,9 @@ use walbraid_producer::config::Routing;
 use walbraid_producer::Options;
 use walbraid_producer::log::topic;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
-use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::{Body, Envelope, Lsn, Part, envelope, frame};
+use walbraid_schemas::envelope::lanes::LaneInfo;
+use walbraid_schemas::{Body, Envelope, Lsn, Part, envelope};
+use walbraid_schemas::avro::frame;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::wait::{PATIENCE, until};
 

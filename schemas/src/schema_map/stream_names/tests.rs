@@ -4,7 +4,7 @@
 
 use super::*;
 use crate::inventory::{Inventory, InventoryDelta, InventoryUpdate, Member};
-use crate::pattern::Pattern;
+use crate::sql::pattern::Pattern;
 
 /// A swap, and a chain that ends in `z`.
 fn create_map() -> SchemaMap {

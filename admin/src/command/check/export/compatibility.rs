@@ -7,7 +7,7 @@ use walbraid_debezium::topic_name;
 use walbraid_export::ExportConfig;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 
 pub(super) const COMPATIBILITY: &str = "export: schema compatibility";

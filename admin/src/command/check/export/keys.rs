@@ -3,8 +3,8 @@
 
 use walbraid_debezium::{MaskKind, MaskSettings, TableEncoder};
 use walbraid_schemas::Table;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 
 const SUBJECT: &str = "export: keys";

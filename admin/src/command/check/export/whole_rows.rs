@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_export::ExportConfig;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::check::unchecked;
 use crate::config::Config;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session;
 use crate::text::count_of;

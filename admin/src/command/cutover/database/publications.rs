@@ -5,12 +5,12 @@ use std::slice;
 
 use walbraid_producer::source::publication::{identified_by_hidden, unidentified};
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{OrStop, Session};
 
 /// From this version, a generated column of a replica identity must be published.

@@ -16,7 +16,7 @@ use crate::command::cutover::{APPLICATION, CutoverProcedure};
 use crate::command::init::{files, grants, script};
 use crate::config::Config;
 use crate::operator::options::SqlServer;
-use crate::servers::copies::copy_targets::{list, require_readable};
+use crate::servers::table_sync::copy_targets::{list, require_readable};
 use crate::servers::publisher::capture::{self, CaptureDefect};
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::{self, OrStop, Session};

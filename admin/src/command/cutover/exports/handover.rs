@@ -11,7 +11,7 @@ use crate::command::wait::export::ExportWait;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::servers::session::Session;
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::export::{read_seal, read_status, require_export, require_state};
 
@@ -51,7 +51,7 @@ pub(in crate::command::cutover) async fn await_export(
 /// Stores the new server's tables in the successor's state, whose exporter then waits.
 pub(in crate::command::cutover) async fn record_baseline(successor: &Config) -> Result<(), Stop> {
     if let Some(export) = &successor.export {
-        let inventory = out_of_sync::inventory(successor).await?;
+        let inventory = marks::inventory(successor).await?;
         Box::pin(record_export_baseline(export, inventory)).await?;
     }
     Ok(())
@@ -86,7 +86,7 @@ pub(in crate::command::cutover) async fn hand_over(
                 .map(|table| (table, LATE_WRITES.to_owned())),
         );
     }
-    let current = out_of_sync::inventory(successor).await?;
+    let current = marks::inventory(successor).await?;
     Box::pin(hand_over_export(from, to, start, &marks, current)).await
 }
 

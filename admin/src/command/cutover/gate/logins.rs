@@ -1,13 +1,13 @@
 //! Tells the operator which roles the closed publisher will refuse, and which can still write.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::write_gate::{DatabaseLogin, OtherSession, WriteGate};
 
 const ONLY_READ_ONLY: &str = "warning   the closed publisher will only be read-only by default. A \

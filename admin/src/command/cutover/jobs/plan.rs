@@ -1,6 +1,6 @@
 //! Decides which of the publisher's scheduled jobs can move, and to which job of the subscriber.
 
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::command::cutover::obstacle::{CutoverObstacle, describe_refusal};
 use crate::operator::options::diagnosis::ObstacleKind;

@@ -10,7 +10,7 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::command::init::request::SqlRequest;
 use crate::command::init::{publication, reverse};
 use crate::config::Config;
-use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::extensions::access::CALLABLE_DEFINER;
 use crate::servers::publisher::capture::CaptureDefect;
 use crate::servers::publisher::identity_changes::SCHEMA_CHANGES;

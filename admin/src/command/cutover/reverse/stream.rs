@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::{facts, slot};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams;
@@ -30,7 +30,7 @@ use crate::operator::Operator;
 use crate::operator::options::TeardownArgs;
 use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind};
 use crate::schema::writers;
-use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::publisher::scope::PublishedScope;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::{self, SetUp, tables};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{CatalogRole, MembershipOptions, RoleCatalog};
 use super::{RemedyStep, RoleDifference};
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 
 pub(super) struct RoleComparison<'a> {
     source: &'a RoleCatalog,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use tokio_postgres::Row;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::{RemedyStep, RoleDifference};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::error::SqlState;
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{OrStop, Session};
 
 const DIGESTS: &str = "SELECT rolname::text, sha256(convert_to(rolpassword, 'UTF8')) AS digest

@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 
 use crate::operator::Operator;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
 use crate::servers::write_gate::OTHER_SESSIONS;
 use crate::text::{count_of, printable};

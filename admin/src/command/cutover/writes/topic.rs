@@ -9,9 +9,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind, quote};
+use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind};
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::extensions::list_scheduler_tables;
 
 use crate::config::Config;

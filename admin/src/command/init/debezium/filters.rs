@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::pattern::matches_glob;
+use walbraid_schemas::sql::pattern::matches_glob;
 
 use super::patterns::{INEXACT, has_wildcard, translate_list};
 use super::translation::{

@@ -1,6 +1,6 @@
 //! Judges the properties that give no key.
 
-use walbraid_schemas::pattern::matches_glob;
+use walbraid_schemas::sql::pattern::matches_glob;
 
 use super::translation::ConnectorTranslation;
 

@@ -5,7 +5,7 @@
 
 use regex_lite::Regex;
 use walbraid_debezium::{ROUTE_VARIABLE, SCHEMA_VARIABLE, TABLE_VARIABLE, is_legal_topic};
-use walbraid_schemas::pattern::matches_glob;
+use walbraid_schemas::sql::pattern::matches_glob;
 
 use super::filters::INCLUDED_TABLES;
 use super::patterns::{INEXACT, NameParts, has_wildcard, list_name_parts};

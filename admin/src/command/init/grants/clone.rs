@@ -1,7 +1,7 @@
 //! The statements of the subscriber's script for a server that is a clone of the publisher.
 
 use walbraid_producer::PRODUCER_APPLICATION_NAME;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_subscriber::store::streams;
 
 use super::GrantScript;

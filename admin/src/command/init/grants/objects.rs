@@ -1,6 +1,6 @@
 //! The statements of a script that concern the database, its schemas and their tables.
 
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 
 use super::GrantScript;
 use crate::command::init::script::list;

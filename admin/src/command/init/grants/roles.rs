@@ -1,7 +1,7 @@
 //! The statements of a script that concern roles: their attributes, settings and memberships.
 
 use walbraid_producer::source::standby_server::LOG_SNAPSHOT_FUNCTION;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 
 use super::GrantScript;
 use crate::command::init::script::FROM_15;

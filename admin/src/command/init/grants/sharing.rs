@@ -3,7 +3,7 @@
 //! The script of a stream with a schema map creates the state role, which owns schema `walbraid`.
 //! The script of any other stream only joins that role if it exists.
 
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_subscriber::store::schema::state_role::{STATE_ROLE_PREFIX, select_state_roles};
 use walbraid_subscriber::store::schema_maps::build_if_foreign_target;
 

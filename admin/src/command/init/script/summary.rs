@@ -7,7 +7,7 @@ use crate::command::init::grants::name_state_role;
 use crate::command::init::request::SqlRequest;
 use crate::config::Config;
 use crate::operator::options::SqlServer;
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::extensions::access::SETUP_SCHEMA;
 use crate::servers::publisher::inheritance::CLONE_SCHEMA;
 use crate::servers::publisher::keyless;

@@ -4,7 +4,7 @@
 //! there. Nothing proves which, so replacing it needs the same consent as a drop.
 
 use walbraid_catalog::{CatalogObject, ObjectId, ObjectKind};
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use crate::schema::schema_diff::SchemaComparison;
 

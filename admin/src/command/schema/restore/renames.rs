@@ -8,15 +8,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use tokio_postgres::types::Oid;
 use walbraid_schemas::inventory::{Member, TableName};
-use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::out_of_sync::known_members;
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
+use walbraid_subscriber::marks::known_members;
 use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::schema::schema_diff::SchemaComparer;
 use crate::servers::session;
-use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::marks;
 
 /// Every relation, with the root of its partition tree or else itself. For a table that is no
 /// inheritance child, also its columns.
@@ -47,7 +48,7 @@ pub(super) async fn follow(
         let name = TableName::new(row.get::<_, &str>(1), row.get::<_, &str>(2));
         local.insert(row.get(0), (name, row.get(3), row.get(4)));
     }
-    let members = out_of_sync::inventory(config).await?.members;
+    let members = marks::inventory(config).await?.members;
     let (mut statements, mut moves) = (Vec::new(), Vec::new());
     let mut altered_roots = BTreeSet::new();
     for (was, relation) in known_members(subscriber, &stream.name).await? {

@@ -2,7 +2,7 @@
 //!
 //! Such a server keeps the fork in its timeline history, although it has applied more.
 
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::clones::{self, CloneStart};
 use walbraid_subscriber::store::schema::{self, VERSION};

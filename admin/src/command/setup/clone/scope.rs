@@ -5,7 +5,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::session::Session;
 
 const COPY_HINT: &str = "Start from an empty subscriber, with snapshot.mode = \"initial\".";

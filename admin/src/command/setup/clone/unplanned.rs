@@ -8,7 +8,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::clones;
 
 use crate::command::setup::{SetupProgress, SetupRun};
-use crate::servers::copies::copy_targets;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::{fan_out, unknown_stream};
 use crate::stream::pending_clone;
 

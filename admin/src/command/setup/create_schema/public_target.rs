@@ -3,7 +3,7 @@
 //! No command on the publisher has made them, so replicated DDL would never bring them.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 
 use crate::command::setup::SetupRun;
 

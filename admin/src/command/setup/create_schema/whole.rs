@@ -21,7 +21,7 @@ use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
     UntranslatedObject,
 };
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 
 /// Plans after which the remaining differences are left to `schema apply`.
 const ROUNDS_MAX: usize = 4;

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 use walbraid_debezium::EventSettings;
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::log::reader::LaneEnd;
 use walbraid_producer::log::unread::{LaneSampler, ReaderPosition, read_group_offsets};
 use walbraid_schemas::Lsn;

@@ -1,6 +1,7 @@
 //! Chooses the next range of a table's keys, and compares it under the open snapshots.
 
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::Stop;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::store::scrubs::tables::{DifferenceCounts, ScrubPosition};
 
 use crate::command::verify::align::ServerPair;

@@ -10,9 +10,9 @@ use futures_util::future::try_join_all;
 use tokio::time::Instant;
 use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::scrubs::tables::{self, ScrubTableWriter};
 use walbraid_subscriber::store::scrubs::{self, OmittedTable};
 
@@ -24,7 +24,7 @@ use crate::command::verify::align::ServerPair;
 use crate::command::verify::compare::on_both;
 use crate::command::verify::plan::TablePlanner;
 use crate::command::verify::record::build_mark;
-use crate::servers::subscriber::out_of_sync::read as read_with_pending;
+use crate::servers::subscriber::marks::read as read_with_pending;
 
 /// No range begins after the snapshots have been open for this long.
 const STAGE_TIME: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ impl<'a> ScrubSlice<'a> {
             has_advanced: false,
         };
         slice.list_tables().await?;
-        slice.note_marks(out_of_sync::read(&pair.control, &pair.config.stream).await?);
+        slice.note_marks(marks::read(&pair.control, &pair.config.stream).await?);
         Ok(slice)
     }
 
@@ -184,7 +184,7 @@ impl<'a> ScrubSlice<'a> {
                 "a table is being copied, or a commit may be waiting for a standby",
             ));
         }
-        self.note_marks(out_of_sync::read(snapshot, &pair.config.stream).await?);
+        self.note_marks(marks::read(snapshot, &pair.config.stream).await?);
         self.compare_tables(queue).await
     }
 
@@ -281,9 +281,9 @@ impl<'a> ScrubSlice<'a> {
             match table.mark_change {
                 _ if !is_stored => table.record = Default::default(),
                 Some(MarkChange::Add(lsn)) => {
-                    out_of_sync::insert(sql, stream, &mark.seen_at(lsn)).await?;
+                    marks::insert(sql, stream, &mark.seen_at(lsn)).await?;
                 }
-                Some(MarkChange::Clear) => out_of_sync::clear(sql, stream, &mark).await?,
+                Some(MarkChange::Clear) => marks::clear(sql, stream, &mark).await?,
                 None => {}
             }
         }

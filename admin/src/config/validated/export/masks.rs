@@ -1,7 +1,7 @@
 //! Validates the export's column masks.
 
 use walbraid_debezium::{ColumnMask, HashAlgorithm, MaskKind, MaskSettings};
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 
 use super::{ConfigValidator, read_pairs};
 use crate::config::validated::registry::secret;

@@ -5,7 +5,7 @@ use walbraid_debezium::{
     is_legal_topic,
 };
 use walbraid_export::ExportConfig;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::sql::pattern::Pattern;
 
 use super::{ConfigValidator, is_avro_name, read_pairs};
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use walbraid_schemas::envelope::TableRef;
-use walbraid_schemas::lanes::{KeyKind, LaneInfo};
+use walbraid_schemas::envelope::lanes::{KeyKind, LaneInfo};
 use walbraid_schemas::table::Carrier;
 
 use super::waits::WaitReason;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use walbraid_apply::protocol::action::{Action, TakeOver};
-use walbraid_apply::engine::{Engine, Input, InputRecord, OTHER_SESSION};
+use walbraid_apply::engine::{Engine, OTHER_SESSION};
 use walbraid_apply::protocol::event::{Event, Stored};
 use walbraid_apply::transaction::record::Record;
 use walbraid_apply::dependency::footprint::old_row;
@@ -13,8 +13,8 @@ use walbraid_apply::protocol::old_row::OldRow;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::{Position, Start};
-use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::merge::Merge;
+use walbraid_schemas::envelope::lanes::LaneInfo;
+use walbraid_schemas::chain::merge::Merge;
 use walbraid_schemas::{Body, Envelope, Lsn};
 
 use super::Environment;
@@ -122,7 +122,7 @@ impl Bundle {
         if self.lanes.len() < env.topic.lanes.len() {
             env.subscriber.publish(&self.lanes, self.engine.watermark());
             let watermarks = env.subscriber.state.watermarks.clone();
-            self.step(Input::Watermarks(watermarks), env);
+            self.step(Event::Watermarks(watermarks), env);
         }
         self.step(Event::Tick, env);
         env.seen
@@ -150,14 +150,14 @@ impl Bundle {
         let Some(merged) = epoch.merge.pop() else {
             return;
         };
-        let mut input = InputRecord::from(record(merged.offset, merged.envelope, env));
+        let mut input = record(merged.offset, merged.envelope, env);
         if let Some(source) = merged.source {
             epoch
                 .positions
                 .extend(source.position.map(|one| (one.end_lsn, one)));
             input.lane_info = source.tag;
         }
-        self.step(Input::Record(input), env);
+        self.step(Event::Record(input), env);
     }
 
     fn work(&mut self, env: &mut Environment<'_>) {
@@ -174,8 +174,8 @@ impl Bundle {
         }
     }
 
-    fn step(&mut self, input: impl Into<Input>, env: &mut Environment<'_>) {
-        let actions = crate::engine::handle(&mut self.engine, env.now_ms, input);
+    fn step(&mut self, event: Event, env: &mut Environment<'_>) {
+        let actions = crate::engine::handle(&mut self.engine, env.now_ms, event);
         if self.epoch.is_fenced {
             return;
         }
@@ -224,7 +224,7 @@ impl Bundle {
                 let size_bytes = extension.piece.size_bytes();
                 open.pieces.push(extension.piece);
                 open.ending = extension.ending;
-                return Some(Event::Consumed { unit, size_bytes });
+                return Some(Event::Consumed { unit });
             }
             Action::Commit { worker, run, .. } => epoch.jobs(worker, run)?[0].may_commit = true,
             Action::Abandon { worker, run, unit } => {
@@ -308,5 +308,6 @@ fn record(offset: i64, envelope: Envelope, env: &Environment<'_>) -> Box<Record>
         envelope,
         targets,
         payload: Default::default(),
+        lane_info: None,
     })
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use walbraid_decode::route::Router;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::lanes::{LaneInfo, Layout, Rules};
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout, Rules};
 use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Lsn};
 
 use super::Seen;

@@ -9,7 +9,7 @@ use walbraid_decode::assembler::event::{Begin, Change, ChangeKind, Commit, Event
 use walbraid_decode::decoder::relation::Relation;
 use walbraid_decode::route::{ForeignKey, Router, TableKeys, UniqueKey};
 use walbraid_decode::pgoutput::tuple::{Datum, OldTuple, Tuple};
-use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::{Body, LinkKind, Lsn, Part, TableRef};
 
 use crate::log::START;

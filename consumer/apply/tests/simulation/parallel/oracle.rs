@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use walbraid_schemas::notice::StopKind;
+use walbraid_schemas::error::StopKind;
 
 use super::history::History;
 use super::schema::Schema;

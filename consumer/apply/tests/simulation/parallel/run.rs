@@ -17,7 +17,7 @@ use walbraid_apply::transaction::unit::UnitId;
 use walbraid_apply::worker::Peers;
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::envelope::Body;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::error::Stop;
 
 use super::Profile;
 use super::backend::{Backend, Faults};
@@ -249,6 +249,7 @@ impl Run {
             targets: targets.collect(),
             envelope: logged.envelope,
             payload: store::payload(offset),
+            lane_info: None,
         }
     }
 
@@ -374,12 +375,12 @@ impl Run {
                     self.saw("commits taken back");
                 }
                 self.sessions();
-                self.tell(Event::SessionLost { worker });
+                self.tell(Event::SessionLost);
             }
             // A session is ended; what was reported before has been read, or not.
             2 => {
                 while self.random.once_in(2) && self.deliver() {}
-                self.tell(Event::SessionLost { worker });
+                self.tell(Event::SessionLost);
             }
             3 => self.tell(Event::TablesChanged),
             _ => return false,

@@ -4,7 +4,7 @@
 //! Written apart from the model subscriber, which has locks and versions, so that each checks the
 //! other.
 
-use walbraid_schemas::notice::StopKind;
+use walbraid_schemas::error::StopKind;
 
 use super::schema::{HOT, Row, STAMPED, Schema, TABLES, Unique};
 

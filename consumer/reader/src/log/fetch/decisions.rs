@@ -4,7 +4,7 @@
 //! the topic for this subscriber afterwards, because their LSNs are not the publisher's.
 
 use walbraid_schemas::chain::{Position, Start};
-use walbraid_schemas::merge::Merge;
+use walbraid_schemas::chain::merge::Merge;
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part, StopKind};
 
 use super::Fetch;

@@ -17,9 +17,9 @@ use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client;
 use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::lanes::{LaneInfo, Layout};
-use walbraid_schemas::merge::{Merge, Refused};
-use walbraid_schemas::schema_copy::PartPosition;
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
+use walbraid_schemas::chain::merge::{Merge, Refused};
+use walbraid_schemas::envelope::schema_copy::PartPosition;
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
 
 use super::switch::ClientSwitch;
@@ -28,7 +28,6 @@ use super::{
     RecordSource, run,
 };
 use crate::error::Failure;
-use crate::error::known_stops::KnownStops;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::StreamRecordFilter;
 use crate::log::lane_progress::LaneProgressMap;
@@ -80,7 +79,6 @@ impl Reader {
             clients: clients.clone(),
             topic: topic.to_owned(),
             partition: lanes.first().map_or(0, |lane| lane.cast_signed()),
-            stops: KnownStops::default(),
         })
     }
 
@@ -99,7 +97,6 @@ impl Reader {
                 clients: self.clients.clone(),
                 topic: self.topic.clone(),
                 partition,
-                stops: self.stops.clone(),
             };
             let quiet_until = lane.quiet_until;
             seeks.push(reader.seek_lane(position, quiet_until, hint));
@@ -167,7 +164,6 @@ impl Reader {
             gate: ReleaseGate::new(rule),
             polled: 0,
             end: None,
-            stops: self.stops.clone(),
         };
         source.merge.assume_complete(rule.complete_lsn);
         let switch = ClientSwitch::new(self, starts.len());
@@ -231,7 +227,6 @@ struct MergeSource {
     polled: u64,
     /// The last batch, once reading cannot continue.
     end: Option<FetchedBatch>,
-    stops: KnownStops,
 }
 
 fn read_clock_us() -> i64 {
@@ -317,7 +312,6 @@ impl MergeSource {
             filter: StreamRecordFilter::new(
                 Some(lane.position.incarnation),
                 lane.start.offset,
-                &self.stops,
             ),
             fallback: SeekFallback::default(),
             must_seek_back: false,
@@ -427,7 +421,6 @@ impl MergeSource {
                     break;
                 }
                 let mut record = FetchedRecord::from_message(&message);
-                filter.note_remedy(&message, &record);
                 filter.attach_schema_copies(&message, &mut record);
                 if !record.inventory_chunks.is_empty() || !record.sequence_headers.is_empty() {
                     let written_ms = message.timestamp().to_millis().unwrap_or_default();
@@ -518,7 +511,7 @@ impl MergeSource {
         self.consumer
             .seek(&self.topic, partition, offset, TIMEOUT)?;
         input.filter =
-            StreamRecordFilter::new(Some(position.incarnation), start.offset, &self.stops);
+            StreamRecordFilter::new(Some(position.incarnation), start.offset);
         (input.fallback, input.must_seek_back) = (fallback, false);
         input.lane.has_skipped = false;
         self.merge.restart(number, start.in_chain());

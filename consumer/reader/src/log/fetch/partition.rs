@@ -48,7 +48,6 @@ impl RecordSource for PartitionSource {
                 Ok(message) if !self.filter.is_supported(&message) => break,
                 Ok(message) => {
                     let mut record = FetchedRecord::from_message(&message);
-                    self.filter.note_remedy(&message, &record);
                     self.filter.attach_schema_copies(&message, &mut record);
                     if self.ends_at_lanes && record.lane_info.is_some() {
                         self.needs_merge = true;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::schema_copy::{WantedSchema, has_copied_facts};
+use walbraid_schemas::envelope::schema_copy::{WantedSchema, has_copied_facts};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef};
 

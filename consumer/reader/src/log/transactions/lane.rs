@@ -3,8 +3,8 @@
 use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::inventory::{Inventory, InventoryUpdate, Reassembler};
-use walbraid_schemas::lanes::Layout;
-use walbraid_schemas::merge::{Merge, Refused};
+use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::chain::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
 
 use super::Start;

@@ -10,9 +10,9 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
 use walbraid_kafka::topic::{RangeReader, ReadError, ends_fetching, watermarks};
-use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::lanes::Layout;
-use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
+use walbraid_schemas::envelope::{NO_CLAIM, headers};
+use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::error::{Cause, Failure, Retry};
 use crate::log::client::{Clients, ReaderContext};

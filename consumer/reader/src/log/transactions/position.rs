@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::lanes::LANES_MAX;
+use walbraid_schemas::envelope::lanes::LANES_MAX;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use crate::error::Failure;

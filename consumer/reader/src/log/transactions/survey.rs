@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use walbraid_schemas::change_lsns::is_lsn_message;
-use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
+use walbraid_schemas::envelope::change_lsns::is_lsn_message;
+use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
 
 pub use self::time_search::TimeSearchOutcome;

@@ -16,7 +16,7 @@ use walbraid_subscriber::database::catalog::Session;
 
 use super::{StreamBoundary, build_report, is_schema};
 use crate::ddl::context::DdlContext;
-use crate::ddl::copies::CopyLedger;
+use crate::ddl::table_sync::CopyLedger;
 use crate::ddl::describe::describe_subjects;
 
 static USERS: LazyLock<String> =
@@ -24,8 +24,7 @@ static USERS: LazyLock<String> =
 
 const SHARING: &str = "The streams share each schema that has no entry in \"subscriber.schemas\"";
 
-const REMEDY: &str = "If the change suits all streams, make it on the subscriber yourself, and \
-    restart the consumer. Otherwise set this stream up again, after you have given the schema an \
+const REMEDY: &str = "If the change suits all streams, make it on the subscriber yourself. Otherwise set this stream up again, after you have given the schema an \
     entry in \"subscriber.schemas\" or renamed it on the publisher.";
 
 /// Why an object of the subscriber is not one stream's to change.

@@ -1,7 +1,7 @@
 //! Decides by which columns a table is matched with its copy, and what the result allows.
 
 use walbraid_schemas::inventory::OmittedRemovals;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::store::table_sync::cause::ChangedColumns;
 
 /// The facts about one copy. Columns are unquoted.

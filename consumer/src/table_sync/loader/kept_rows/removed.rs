@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_schemas::quote;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::out_of_sync::Mark;
-use walbraid_subscriber::out_of_sync::extents::PublishedExtents;
+use walbraid_subscriber::marks::Mark;
+use walbraid_subscriber::marks::extents::PublishedExtents;
 use walbraid_subscriber::store::table_sync::cause::CopyCause;
 
 use crate::table_sync::is_plain_expression;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
-use walbraid_apply::engine::{self, Engine, Input, Output, ParkedRecord};
+use walbraid_apply::engine::{self, Engine, ParkedRecord};
 use walbraid_apply::protocol::action::{Action, Report};
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::retry_rule::Cause as RetryCause;
@@ -45,7 +45,7 @@ pub(super) struct ReplayPass<'a> {
     scope: ReplayScope<'a>,
     engine: Engine,
     began: Instant,
-    outputs: Vec<Output>,
+    actions: Vec<Action>,
     wake_at_ms: Option<u64>,
     is_full: bool,
     must_read_again: bool,
@@ -64,7 +64,7 @@ impl<'a> ReplayPass<'a> {
             scope,
             engine,
             began: Instant::now(),
-            outputs: Vec::new(),
+            actions: Vec::new(),
             wake_at_ms: None,
             is_full: false,
             must_read_again: false,
@@ -140,13 +140,13 @@ impl<'a> ReplayPass<'a> {
                     let (commit_lsn, is_last) = (record.commit_lsn, record.is_last);
                     size_bytes += record.size_bytes as u64;
                     fed += u64::from(is_last);
-                    self.handle(Input::Parked(record), &orders)?;
+                    self.handle(Event::Parked(record), &orders)?;
                     if is_late && is_last {
                         below = Some(Lsn(commit_lsn.0 + 1));
                         break;
                     }
                 }
-                self.handle(Input::Event(Event::Tick), &orders)?;
+                self.handle(Event::Tick, &orders)?;
                 // The worker runs in the same task.
                 tokio::task::yield_now().await;
             } else if cursor.is_at_end {
@@ -188,46 +188,35 @@ impl<'a> ReplayPass<'a> {
             self.scope.activity.fetch_add(1, Ordering::Relaxed);
         }
         let is_commit = matches!(event, Event::Committed { .. });
-        self.handle(Input::Event(event), orders)?;
+        self.handle(event, orders)?;
         if is_commit {
             // No offset waits for a flush, and the engine would keep a mark for each unit.
             let lsn = Lsn(u64::MAX);
-            self.handle(Input::Event(Event::Flushed { lsn }), orders)?;
+            self.handle(Event::Flushed { lsn }, orders)?;
         }
         Ok(())
     }
 
     fn handle(
         &mut self,
-        input: Input,
+        event: Event,
         orders: &mpsc::UnboundedSender<PoolMessage>,
     ) -> Result<(), Failure> {
-        let mut outputs = std::mem::take(&mut self.outputs);
-        self.engine.handle(self.now_ms(), input, &mut outputs);
+        let mut actions = std::mem::take(&mut self.actions);
+        self.engine.handle(self.now_ms(), event, &mut actions);
         let mut asks_blocked = false;
-        for output in outputs.drain(..) {
-            let message = match output {
-                Output::Action(Action::AskBlocked) => {
-                    asks_blocked = true;
-                    continue;
-                }
-                Output::Examine { until, .. } => PoolMessage::ExamineUntil(until),
-                Output::Action(action) => match PoolMessage::convert_action(action) {
-                    Ok((_, order)) => PoolMessage::Order(order),
-                    Err(action) => {
-                        self.act(action)?;
-                        continue;
-                    }
-                },
-                _ => continue,
-            };
-            // A worker that is gone ends the pass with its error.
-            let _ = orders.send(message);
+        for action in actions.drain(..) {
+            match PoolMessage::convert_action(action) {
+                // A worker that is gone ends the pass with its error.
+                Ok((_, order)) => drop(orders.send(PoolMessage::Order(order))),
+                Err(Action::AskBlocked) => asks_blocked = true,
+                Err(action) => self.act(action)?,
+            }
         }
-        self.outputs = outputs;
+        self.actions = actions;
         if asks_blocked {
             // A single worker waits for no other.
-            return self.handle(Input::Event(Event::Blocked { waits: Vec::new() }), orders);
+            return self.handle(Event::Blocked { waits: Vec::new() }, orders);
         }
         Ok(())
     }

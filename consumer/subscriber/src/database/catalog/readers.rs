@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote::literal;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_wire::Sql;
 
 use super::session::Session;

@@ -12,7 +12,7 @@ use tokio_postgres::types::Oid;
 use walbraid_apply::table::keys::Root;
 use walbraid_apply::table::relation::{Relation, Whole};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 
 use super::fragments::{lookup, tree};
 use super::keys;

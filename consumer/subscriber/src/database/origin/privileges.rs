@@ -5,8 +5,8 @@
 //! `flush` has another way to make commits durable. What is lost is the mark on applied rows.
 
 use tokio_postgres::Client;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::error::{Stop, StopKind};
 
 /// Functions are found by name, because their signatures differ between PostgreSQL versions.
 const DENIED: &str = "

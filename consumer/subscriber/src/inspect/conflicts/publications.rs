@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::error::finding::Finding;
 
 use crate::inspect::published::Published;
 

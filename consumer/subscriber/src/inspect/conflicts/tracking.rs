@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use walbraid_reader::config::{Options, Rules};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Table;
-use walbraid_schemas::finding::Finding;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::error::finding::Finding;
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 use crate::conflicts;

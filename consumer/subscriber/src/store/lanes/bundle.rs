@@ -7,7 +7,6 @@ use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::lane_progress::LaneProgress;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::notice::StopFacts;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
@@ -18,8 +17,6 @@ use crate::store::lanes::stops;
 pub struct ShownState {
     pub state: LaneState,
     pub since: SystemTime,
-    /// Set if the lane or its producer has stopped.
-    pub facts: Option<StopFacts>,
 }
 
 /// The new content of a bundle's rows.
@@ -52,7 +49,7 @@ impl BundleUpdate<'_> {
                          $10::int4[], $11::pg_lsn[], $12::timestamptz[], $13::int8[], $14::text[])
                  AS p (state, since, reason, stop_kind, id, lsn, commit_time, transactions, encoded)
              WHERE l.id = p.id AND l.owner = $1",
-            stops::assign_sql("p.encoded", "p.since")
+            stops::assign_sql("p.encoded")
         );
         let (lanes, states, encoding) = (self.lanes, self.states, sql.server_encoding());
         let reasons = column(states, |one| {
@@ -67,7 +64,7 @@ impl BundleUpdate<'_> {
         let names = column(states, |one| one.state.name());
         let since = column(states, |one| one.since);
         let kinds = column(states, |one| one.state.stop_kind());
-        let facts = column(states, |one| stops::encode(one.facts.as_ref(), encoding));
+        let facts = column(states, |one| stops::encode(one.state.find_facts(), encoding));
         let bundle = lanes.first().map(|lane| lane.number.cast_signed());
         let ids = column(lanes, |lane| lane.lane_id);
         let lsns = column(lanes, |lane| PgLsn::from(lane.position.end_lsn.0));

@@ -6,7 +6,7 @@ use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Notice, Stop, StopFacts};
+use walbraid_schemas::error::{Notice, Stop, StopFacts};
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
@@ -67,6 +67,15 @@ impl LaneState {
         }
     }
 
+    /// The facts to store, if the lane or its producer has stopped.
+    pub(super) fn find_facts(&self) -> Option<StopFacts> {
+        match self {
+            Self::Stopped(stop) => Some(stop.facts.clone()),
+            Self::ProducerStopped(notice) => Some(notice.remedy.into()),
+            Self::Idle | Self::Running | Self::Retrying { .. } => None,
+        }
+    }
+
     /// Writes the state alone into the row of the lane that this owner has raised the epoch of.
     /// `since` stays if the row has that state and reason already.
     pub async fn write(
@@ -74,7 +83,6 @@ impl LaneState {
         sql: &Sql,
         owner: Uuid,
         member: &str,
-        facts: Option<&StopFacts>,
     ) -> Result<(), Failure> {
         let reason = self.reason().map(|reason| reason.text());
         let reason = reason.map(|text| legible(sql.server_encoding(), text));
@@ -85,10 +93,10 @@ impl LaneState {
              SET state = $2, reason = $3, stop_kind = $4, member = $5, since = {since}, {},
                  updated_at = pg_catalog.clock_timestamp()
              WHERE owner = $1",
-            stops::assign_sql("$6", since)
+            stops::assign_sql("$6")
         );
         let (name, kind) = (self.name(), self.stop_kind());
-        let facts = stops::encode(facts, sql.server_encoding());
+        let facts = stops::encode(self.find_facts(), sql.server_encoding());
         sql.execute(&update, &[&owner, &name, &reason, &kind, &member, &facts])
             .await?;
         Ok(())
@@ -125,34 +133,12 @@ impl LaneRow {
         }
     }
 
-    /// Writes the row, if the lane is still this owner's. A stop is stored only as text.
+    /// Writes the row, if the lane is still this owner's.
     pub async fn write(
         &self,
         sql: &Sql,
         ownership: &Ownership,
         flushed_lsn: Lsn,
-    ) -> Result<(), Failure> {
-        self.update(sql, ownership, flushed_lsn, None).await
-    }
-
-    /// Like [`Self::write`], with the facts of a stop. Needs version 6 of the schema.
-    pub async fn write_with_facts(
-        &self,
-        sql: &Sql,
-        ownership: &Ownership,
-        flushed_lsn: Lsn,
-        facts: Option<&StopFacts>,
-    ) -> Result<(), Failure> {
-        let facts = stops::encode(facts, sql.server_encoding());
-        self.update(sql, ownership, flushed_lsn, Some(facts)).await
-    }
-
-    async fn update(
-        &self,
-        sql: &Sql,
-        ownership: &Ownership,
-        flushed_lsn: Lsn,
-        facts: Option<String>,
     ) -> Result<(), Failure> {
         // What is quiet is so only behind what is durable.
         let quiet = self
@@ -166,7 +152,8 @@ impl LaneRow {
         let (name, kind) = (self.state.name(), self.state.stop_kind());
         let [applied, flushed] = [self.applied_lsn.0, flushed_lsn.0].map(PgLsn::from);
         let quiet = quiet.map(|lsn| PgLsn::from(lsn.0));
-        let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![
+let facts = stops::encode(self.state.find_facts(), sql.server_encoding());
+let parameters: [&(dyn ToSql + Sync); _] = [
             &ownership.lane_id,
             &ownership.epoch,
             &ownership.owner,
@@ -180,13 +167,9 @@ impl LaneRow {
             &commit_time,
             &self.transactions_applied,
             &self.member,
-        ];
-        let mut update = UPDATE.to_owned();
-        if let Some(facts) = &facts {
-            update = format!("{update}, {}", stops::assign_sql("$14", "$5"));
-            parameters.push(facts);
-        }
-        update.push_str(" WHERE id = $1 AND epoch = $2 AND owner = $3");
+&facts,
+];
+let update = format!("{UPDATE}, {} WHERE id = $1 AND epoch = $2 AND owner = $3", stops::assign_sql("$14"));
         let update = sql.prepare_once(&update).await?;
         let written = sql.execute(&update, &parameters).await?;
         if written == 1 {
@@ -227,7 +210,7 @@ pub fn time_of(unix_us: i64) -> SystemTime {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::notice::StopKind;
+    use walbraid_schemas::error::StopKind;
 
     use super::*;
 

@@ -1,24 +1,17 @@
-//! The columns that say why a lane stopped, and the conversion of rows that lack them.
-//!
-//! A consumer of schema version 5 writes a stop as text, and leaves these columns as they were.
-//! It changes `since` with every other stop, so the columns count only while `stop_since` equals
-//! `since`. The facts of any other row are read from its text.
+//! The columns that say why a lane stopped.
 
-use serde::{Deserialize, Serialize};
-use tokio_postgres::types::Type;
+use serde::Serialize;
+use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::notice::{BatchPosition, FailedTransaction, LaneStop, Remedy, StopFacts};
-use walbraid_schemas::{Stop, StopKind, stop_text};
+use walbraid_schemas::error::{BatchPosition, FailedTransaction, Remedy, StopFacts};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::database::encoding::legible;
-use crate::store::lanes::reason::Reason;
 use crate::store::lanes::status::{self, LaneStatus};
 
-/// The row as JSON, if its stop columns exist and are valid.
-const VALID_COLUMNS: &str = "
-CASE WHEN pg_catalog.to_jsonb(l) -> 'stop_since' = pg_catalog.to_jsonb(l.since)
-     THEN pg_catalog.to_jsonb(l)::text END AS stop_columns";
+const COLUMNS: &str = "stop_remedy, stop_xid, stop_commit_lsn, stop_end_lsn, stop_is_skippable,
+    stop_cause, stop_partition, stop_offset";
 
 /// A lane whose consumer or producer has stopped.
 #[derive(Clone, Debug)]
@@ -34,24 +27,23 @@ impl StoppedLane {
     }
 
     /// The consumer's own stop. `None` for that of the producer, or for an unknown kind.
-    pub fn into_consumer_stop(self) -> Option<LaneStop> {
+    pub fn into_consumer_stop(self) -> Option<Stop> {
         let Self { row, facts } = self;
         let kind = row.stop_kind.as_deref().filter(|_| !row.is_of_producer());
         let (kind, reason) = (StopKind::from_name(kind?)?, row.reason?);
-        let stop = Stop {
-            kind,
-            message: reason.message,
-            detail: reason.detail,
-            hint: reason.hint,
-        };
-        Some(LaneStop { stop, facts })
+Some(Stop {
+detail: reason.detail,
+hint: reason.hint,
+facts,
+..Stop::new(kind, reason.message)
+})
     }
 }
 
-/// The stopped lanes of a stream, in the order of their numbers. Any schema version will do.
+/// The stopped lanes of a stream, in the order of their numbers.
 pub async fn read(client: &Client, stream: &str) -> Result<Vec<StoppedLane>, Failure> {
     let sql = format!(
-        "SELECT {}, {VALID_COLUMNS} FROM walbraid.lanes l JOIN walbraid.streams s USING (stream)
+        "SELECT {}, {COLUMNS} FROM walbraid.lanes l JOIN walbraid.streams s USING (stream)
          WHERE l.stream = $1 AND l.stop_kind IS NOT NULL AND l.reason IS NOT NULL ORDER BY l.lane",
         status::COLUMNS
     );
@@ -59,42 +51,40 @@ pub async fn read(client: &Client, stream: &str) -> Result<Vec<StoppedLane>, Fai
     rows.iter().map(read_row).collect()
 }
 
-fn read_row(found: &Row) -> Result<StoppedLane, Failure> {
-    let row = status::lane_status(found)?;
-    let (kind, reason) = (row.stop_kind.as_deref(), row.reason.clone());
-    let columns = found.try_get("stop_columns")?;
-    let facts = read_facts(
-        columns,
-        kind.unwrap_or_default(),
-        &reason.unwrap_or_default(),
-    );
-    Ok(StoppedLane { row, facts })
+fn read_row(row: &Row) -> Result<StoppedLane, Failure> {
+    let remedy: Option<&str> = row.try_get("stop_remedy")?;
+    let partition: Option<i32> = row.try_get("stop_partition")?;
+    let batch = partition.zip(row.try_get("stop_offset")?);
+    Ok(StoppedLane {
+        row: status::lane_status(row)?,
+        facts: StopFacts {
+            remedy: Remedy::from_name(remedy.unwrap_or_default().as_bytes()),
+            transaction: read_transaction(row)?.map(Box::new),
+            batch: batch.map(|(partition, offset)| Box::new(BatchPosition { partition, offset })),
+        },
+    })
 }
 
-fn read_facts(columns: Option<&str>, kind: &str, reason: &Reason) -> StopFacts {
-    let columns = columns.and_then(|json| serde_json::from_str::<StopColumns>(json).ok());
-    columns
-        .and_then(StopColumns::into_facts)
-        .unwrap_or_else(|| {
-            let (message, hint) = (reason.message.as_str(), reason.hint.as_deref());
-            // The message of another kind of stop can quote a user's text.
-            let batch =
-                stop_text::read_batch(message).filter(|_| kind == StopKind::Undecodable.name());
-            StopFacts {
-                remedy: stop_text::read_remedy(hint),
-                transaction: stop_text::read_failed_transaction(message, hint).map(Box::new),
-                batch: batch.map(|(partition, offset)| BatchPosition { partition, offset }),
-            }
-        })
+fn read_transaction(row: &Row) -> Result<Option<FailedTransaction>, Failure> {
+    let xid: Option<i64> = row.try_get("stop_xid")?;
+    let Some(xid) = xid.and_then(|xid| u32::try_from(xid).ok()) else {
+        return Ok(None);
+    };
+    let commit_lsn: PgLsn = row.try_get("stop_commit_lsn")?;
+    let end_lsn: Option<PgLsn> = row.try_get("stop_end_lsn")?;
+    Ok(Some(FailedTransaction {
+        xid,
+        commit_lsn: Lsn(commit_lsn.into()),
+        end_lsn: end_lsn.map(|lsn| Lsn(lsn.into())),
+        is_skippable: row.try_get("stop_is_skippable")?,
+        cause: row.try_get("stop_cause")?,
+    }))
 }
 
-/// The assignments of an UPDATE that stores the result of [`encode`]. The arguments are the SQL
-/// expressions for that text and for the new value of `since`.
-pub(super) fn assign_sql(encoded: &str, since: &str) -> String {
+/// The assignment of an UPDATE that stores the result of [`encode`], given as an SQL expression.
+pub(super) fn assign_sql(encoded: &str) -> String {
     format!(
-        "stop_since = {since},
-         (stop_remedy, stop_xid, stop_commit_lsn, stop_end_lsn, stop_is_skippable, stop_cause,
-          stop_partition, stop_offset) = (
+        "({COLUMNS}) = (
              SELECT * FROM pg_catalog.jsonb_to_record({encoded}::text::jsonb) AS facts (
                  stop_remedy text, stop_xid int8, stop_commit_lsn pg_lsn, stop_end_lsn pg_lsn,
                  stop_is_skippable bool, stop_cause text, stop_partition int4, stop_offset int8))"
@@ -102,13 +92,13 @@ pub(super) fn assign_sql(encoded: &str, since: &str) -> String {
 }
 
 /// The facts as one parameter for a database of this encoding. `None` clears the columns.
-pub(super) fn encode(facts: Option<&StopFacts>, encoding: &str) -> String {
-    let json = facts.and_then(|facts| serde_json::to_string(&StopColumns::from(facts)).ok());
+pub(super) fn encode(facts: Option<StopFacts>, encoding: &str) -> String {
+    let json = facts.and_then(|facts| serde_json::to_string(&StopColumns::from(&facts)).ok());
     legible(encoding, json.unwrap_or_else(|| "{}".to_owned()))
 }
 
 /// The fields have the names of the columns.
-#[derive(Deserialize, Serialize)]
+#[derive(Serialize)]
 struct StopColumns {
     stop_remedy: Option<String>,
     stop_xid: Option<u32>,
@@ -132,94 +122,8 @@ impl From<&StopFacts> for StopColumns {
                 .map(|lsn| lsn.to_string()),
             stop_is_skippable: failed.map(|one| one.is_skippable),
             stop_cause: failed.map(|one| one.cause.clone()),
-            stop_partition: facts.batch.map(|batch| batch.partition),
-            stop_offset: facts.batch.map(|batch| batch.offset),
-        }
-    }
-}
-
-impl StopColumns {
-    fn into_facts(self) -> Option<StopFacts> {
-        let batch = self.stop_partition.zip(self.stop_offset);
-        Some(StopFacts {
-            remedy: Remedy::from_name(self.stop_remedy.as_ref()?.as_bytes()),
-            transaction: self.into_transaction().map(Box::new),
-            batch: batch.map(|(partition, offset)| BatchPosition { partition, offset }),
-        })
-    }
-
-    fn into_transaction(self) -> Option<FailedTransaction> {
-        Some(FailedTransaction {
-            xid: self.stop_xid?,
-            commit_lsn: self.stop_commit_lsn?.parse().ok()?,
-            end_lsn: self.stop_end_lsn.and_then(|lsn| lsn.parse().ok()),
-            is_skippable: self.stop_is_skippable?,
-            cause: self.stop_cause?,
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use walbraid_schemas::Lsn;
-
-    use super::*;
-
-    const BATCH: &str = "cannot read the record batch at offset 7 of partition 2 of topic \"t\": \
-                         it is corrupt\nHINT:  Run \"walbraid resync --all\".";
-    const REFUSED: &str = "stream \"s\": transaction 9, committed at 0/10, finished at 0/20, \
-                           cannot be applied: bad\nDETAIL:  So.\nHINT:  Fix it. To discard \
-                           transaction 9, run: walbraid skip --lsn 0/10";
-
-    /// The kind, the text and the facts of some stops.
-    fn list_stops() -> [(&'static str, &'static str, StopFacts); 4] {
-        let (partition, offset) = (2, 7);
-        let at_batch = StopFacts {
-            batch: Some(BatchPosition { partition, offset }),
-            ..Remedy::RecreateStream.into()
-        };
-        let at_transaction = StopFacts {
-            transaction: Some(Box::new(FailedTransaction {
-                xid: 9,
-                commit_lsn: Lsn(16),
-                end_lsn: Some(Lsn(32)),
-                is_skippable: true,
-                cause: "bad".to_owned(),
-            })),
-            ..Remedy::Other.into()
-        };
-        [
-            ("undecodable", BATCH, at_batch),
-            ("row-refused", BATCH, Remedy::RecreateStream.into()),
-            ("row-refused", REFUSED, at_transaction),
-            ("usage", "bad", Remedy::Other.into()),
-        ]
-    }
-
-    #[test]
-    fn a_row_without_valid_columns_is_read_from_its_text() {
-        for (kind, text, facts) in list_stops() {
-            for columns in [None, Some("{}")] {
-                assert_eq!(
-                    read_facts(columns, kind, &Reason::parse(text)),
-                    facts,
-                    "{text}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn a_row_with_valid_columns_has_the_same_facts_under_any_text() {
-        for (_, _, facts) in list_stops() {
-            let columns = encode(Some(&facts), "UTF8");
-            for (kind, text, _) in list_stops() {
-                assert_eq!(
-                    read_facts(Some(&columns), kind, &Reason::parse(text)),
-                    facts,
-                    "{text}"
-                );
-            }
+            stop_partition: facts.batch.as_ref().map(|batch| batch.partition),
+            stop_offset: facts.batch.as_ref().map(|batch| batch.offset),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 
 /// What to do about a marked table.
 pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the table again, or \

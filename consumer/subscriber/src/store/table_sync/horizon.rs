@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use tokio_postgres::Row;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote;
-use walbraid_schemas::snapshot::Id;
+use walbraid_schemas::sql::quote;
+use walbraid_schemas::table_sync::Id;
 use walbraid_wire::Sql;
 
 use super::CopyRow;

@@ -7,7 +7,7 @@ use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::stop_text::is_copy_stopped;
+use walbraid_schemas::error::stored_text::is_copy_stopped;
 use walbraid_wire::Sql;
 
 use super::{Reason, State, table_name};

@@ -9,7 +9,7 @@ use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::snapshot::TableCopy;
+use walbraid_schemas::table_sync::TableCopy;
 use walbraid_wire::Sql;
 
 use super::CopyRow;

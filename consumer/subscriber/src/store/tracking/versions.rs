@@ -6,7 +6,7 @@
 use std::time::SystemTime;
 
 use tokio_postgres::Error;
-use walbraid_schemas::quote;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
 /// The table whose rows a stream's copy is merged with.

@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 use walbraid_decode::route::{KEYS_MAX_DEFAULT, LaneTail, ReplaySummary, Router};
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::topic::SchemaScan;
-use walbraid_schemas::lanes::{Layout, Rules};
-use walbraid_schemas::schema_copy::Collector;
+use walbraid_schemas::envelope::lanes::{Layout, Rules};
+use walbraid_schemas::envelope::schema_copy::Collector;
 use walbraid_schemas::{Lsn, Table, TableRef};
 
 use super::RoutingState;

@@ -5,9 +5,9 @@
 
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::sql::quote::identifier;
 
-use crate::servers::copies::copy_targets::list;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
 
 const CHANGED_COLLATIONS: &str = include_str!("collations.sql");

@@ -1,6 +1,6 @@
 //! The inherited objects and settings that setup refuses, and the script that repairs them.
 
-use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::collations::ChangedCollation;
