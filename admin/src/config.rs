@@ -28,13 +28,13 @@ use std::path::Path;
 use walbraid_wire::{ConnectOptions, Environment};
 
 pub use servers::StreamServers;
-pub use sides::ServerSides;
+pub use sides::{SchemaAccess, ServerSides};
 pub use validated::Config;
 pub(crate) use validated::{ClientCommand, KeylessTables, TARGET_VARIABLES};
 
 /// One thing that is wrong with what was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigViolation {
+pub(crate) struct ConfigViolation {
     /// Where it was typed; none for a key that is missing or clashes with another.
     source: Option<raw::SettingSource>,
     /// What is wrong, naming the key.
@@ -401,7 +401,7 @@ url = "postgres://subscriber/shop"
     #[test]
     fn the_modes_reach_the_producer_and_the_consumer() {
         let modes = |config: &Config| {
-            let (producer, consumer) = (&config.producer_options, &config.consumer_options);
+            let (producer, consumer) = (&config.producer, &config.consumer.replication);
             assert_eq!(producer.replicates_ddl, consumer.replicates_ddl);
             assert_eq!(producer.replicates_sequences, consumer.replicates_sequences);
             (consumer.replicates_ddl, consumer.replicates_sequences)
@@ -412,7 +412,7 @@ url = "postgres://subscriber/shop"
         let roles = "ddl.trusted_roles=app,admin";
         let ddl = with(&["ddl.mode=replicate", "snapshot.mode=initial", roles]).expect("valid");
         assert_eq!(modes(&ddl), (true, false));
-        assert_eq!(ddl.consumer_options.trusted_roles, ["app", "admin"]);
+        assert_eq!(ddl.consumer.replication.trusted_roles, ["app", "admin"]);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Sessions on the publisher and the subscriber, and what the commands read and change there.
 
-pub mod table_sync;
 pub(crate) mod extensions;
 pub mod published;
 pub mod publisher;
@@ -9,5 +8,6 @@ pub mod session;
 pub mod startup;
 pub(crate) mod stream_slot;
 pub mod subscriber;
+pub mod table_sync;
 pub(crate) mod write_gate;
 pub mod write_watch;

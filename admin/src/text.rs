@@ -16,16 +16,6 @@ pub(crate) fn append_sentence(text: &mut Option<String>, sentence: &str) {
     *text = Some(start + sentence);
 }
 
-/// Quotes the text for a POSIX shell, if it needs that.
-pub fn shell_word(text: &str) -> String {
-    let is_plain = |one: char| one.is_ascii_alphanumeric() || "/_-.:".contains(one);
-    if text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
-}
-
 /// Escapes control characters, so that a name or a value cannot control the terminal.
 ///
 /// JSON keeps its meaning: it can hold only DEL and the C1 controls, which get JSON's own escape.

@@ -25,7 +25,8 @@ use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, ReportedName, SchemaC
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote::{identifier, qualified, readable};
 
-pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
+pub(crate) use self::access::RestrictionStep;
+pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName};
 pub use self::label::ObjectLabel;
 use crate::deferred::DeferredStatement;
 use crate::name::{former_name, split_identifier, unquote_table};

@@ -1,12 +1,10 @@
-//! A statement that waits for a copy or runs beside the stream, and its stored text.
+//! A statement that waits for a copy or runs beside the stream.
 //!
-//! The text is a comment line with the statement's data as JSON, followed by the SQL. It is
-//! therefore valid SQL as a whole. Since schema version 6, the data has columns, and the comment
-//! serves release 0.3.0. Releases up to 0.2.0 stored only the SQL, and only such text is parsed.
+//! Its data is stored in columns. Only SQL that has none, such as that of releases up to 0.2.0, is
+//! parsed.
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, from_value, json};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
@@ -15,8 +13,6 @@ use walbraid_schemas::sql::quote::{identifier, qualified};
 use crate::name::{find_qualified, former_name, unquote_table};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::{MigrationStep, StepAction};
-
-const HEADER: &str = "-- walbraid ";
 
 /// A statement, with the data that its readers decide on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,41 +111,8 @@ impl DeferredStatement {
         pending
     }
 
-    /// The SQL of stored text.
-    pub fn strip_header(text: &str) -> &str {
-        let parts = text
-            .strip_prefix(HEADER)
-            .and_then(|rest| rest.split_once('\n'));
-        parts.map_or(text, |(_, sql)| sql)
-    }
-
-    /// The text to store.
-    pub fn encode(&self) -> String {
-        let mut data = json!({ "uses": self.uses, "checked_key": self.checked_key });
-        if self.is_table_key {
-            data["is_table_key"] = true.into();
-        }
-        format!("{HEADER}{data}\n{}", self.sql)
-    }
-
-    /// Reads the text of a row whose data has no columns.
-    pub fn decode(text: &str) -> Self {
-        let read = || {
-            let (data, sql) = text.strip_prefix(HEADER)?.split_once('\n')?;
-            let data: Value = serde_json::from_str(data).ok()?;
-            Some(Self {
-                uses: from_value(data["uses"].clone()).ok()?,
-                checked_key: from_value(data["checked_key"].clone()).ok()?,
-                is_table_key: data["is_table_key"] == true,
-                build: IndexBuild::decode(&data),
-                ..Self::unrelated(sql.to_owned())
-            })
-        };
-        read().unwrap_or_else(|| Self::parse_released(text))
-    }
-
     /// Reads SQL of pg_dump or of an earlier release. Both qualify every name.
-    fn parse_released(text: &str) -> Self {
+    pub fn parse_released(text: &str) -> Self {
         let sql = text.trim_end().trim_end_matches(';');
         let added_key = || {
             let rest = sql
@@ -196,9 +159,6 @@ pub struct IndexBuild {
 }
 
 impl IndexBuild {
-    /// Before schema version 6, this prefix of the stored text identifies an index build.
-    pub const STORED_PREFIX: &str = r#"-- walbraid {"build":"#;
-
     /// The build of `index`, which `change` describes. The caller adds the table's ancestors.
     pub fn new(index: &CatalogObject, change: &SchemaChange, commit_lsn: Lsn) -> Option<Self> {
         let (table, definition) = (
@@ -273,37 +233,6 @@ impl IndexBuild {
             (one.part.as_ref()).is_none_or(|part| one.kind == "INDEX" && *part == self.index.name)
         })
     }
-
-    /// The text to store. Releases up to 0.3.0 run it as an ordinary deferred statement.
-    pub fn encode(&self) -> String {
-        let build = json!({
-            "index": self.index,
-            "table": self.table,
-            "target": self.target,
-            "follow_ups": self.follow_ups,
-            "parent": self.parent,
-            "commit_lsn": self.commit_lsn.0,
-            "unique": self.is_unique,
-            "definition": self.definition,
-        });
-        let (prefix, uses, sql) = (Self::STORED_PREFIX, json!(self.uses), self.blocking_sql());
-        format!("{prefix}{build},\"checked_key\":null,\"uses\":{uses}}}\n{sql}")
-    }
-
-    fn decode(data: &Value) -> Option<Self> {
-        let build = data.get("build")?;
-        Some(Self {
-            index: from_value(build["index"].clone()).ok()?,
-            table: from_value(build["table"].clone()).ok()?,
-            target: from_value(build["target"].clone()).ok()?,
-            follow_ups: from_value(build["follow_ups"].clone()).ok()?,
-            parent: from_value(build["parent"].clone()).ok()?,
-            commit_lsn: Lsn(build["commit_lsn"].as_u64()?),
-            uses: from_value(data["uses"].clone()).ok()?,
-            is_unique: build["unique"].as_bool()?,
-            definition: build["definition"].as_str()?.to_owned(),
-        })
-    }
 }
 
 /// The schema-qualified names in `sql`.
@@ -321,6 +250,8 @@ fn is_among(subject: &ChangeSubject, names: &BTreeSet<TableName>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, from_value, json};
+
     use super::*;
 
     const KEY: &str = "ALTER TABLE ONLY public.orders\n    ADD CONSTRAINT \"By\" FOREIGN KEY (c) \
@@ -328,22 +259,26 @@ mod tests {
 
     #[test]
     fn statements_of_earlier_releases_are_understood() {
-        let key = DeferredStatement::decode(KEY);
+        let key = DeferredStatement::parse_released(KEY);
         let tables = [("public", "orders"), ("Shop", "customers")];
         let tables = tables.map(|(schema, name)| TableName::new(schema, name));
         assert_eq!(key.uses, BTreeSet::from(tables));
         let expected = ("public.orders".to_owned(), "\"By\"".to_owned());
         assert_eq!(key.checked_key, Some(expected));
-        let unchecked = DeferredStatement::decode(&KEY.replace(';', " NOT VALID;"));
+        let unchecked = DeferredStatement::parse_released(&KEY.replace(';', " NOT VALID;"));
         assert_eq!(unchecked.checked_key, None);
-        assert!(DeferredStatement::decode("ALTER INDEX a.i ATTACH PARTITION a.j").attaches_index);
-        let block = DeferredStatement::decode("DO 'BEGIN PERFORM one.conname, ''a.b''; END'");
+        assert!(
+            DeferredStatement::parse_released("ALTER INDEX a.i ATTACH PARTITION a.j")
+                .attaches_index
+        );
+        let block =
+            DeferredStatement::parse_released("DO 'BEGIN PERFORM one.conname, ''a.b''; END'");
         assert!(block.uses.is_empty());
     }
 
     #[test]
     fn only_the_change_of_an_object_that_it_names_affects_a_statement() {
-        let key = DeferredStatement::decode(KEY);
+        let key = DeferredStatement::parse_released(KEY);
         for (kind, schema, name, expected) in [
             ("TABLE", "public", "orders", true),
             ("TABLE", "Shop", "customers", true),
@@ -369,17 +304,6 @@ mod tests {
             definition: "USING btree (a.f(c))".to_owned(),
             ..IndexBuild::default()
         }
-    }
-
-    #[test]
-    fn a_stored_build_is_also_a_statement_for_earlier_releases() {
-        let (build, text) = (unique_build(), unique_build().encode());
-        assert!(text.starts_with(IndexBuild::STORED_PREFIX));
-        let stored = DeferredStatement::decode(&text);
-        let sql = r#"DROP INDEX IF EXISTS "a"."i"; CREATE UNIQUE INDEX "i" ON "a"."t" USING btree"#;
-        assert_eq!(stored.sql, format!("{sql} (a.f(c)); SELECT"));
-        assert_eq!(stored.uses, build.uses);
-        assert_eq!(stored.build, Some(build));
     }
 
     #[test]
@@ -438,7 +362,10 @@ mod tests {
             is_table_key: true,
             ..using("k")
         };
-        let build = DeferredStatement::decode(&unique_build().encode());
+        let build = DeferredStatement {
+            build: Some(unique_build()),
+            ..using("t")
+        };
         let pending = [
             ("t", using("t")),
             ("u", using("u")),
@@ -470,20 +397,5 @@ mod tests {
             let names = Vec::from_iter(due.into_iter().map(|(name, _)| name));
             assert_eq!(names.join(" "), expected, "{subject}");
         }
-    }
-
-    #[test]
-    fn the_stored_form_is_stable() {
-        let stored = concat!(
-            r#"-- walbraid {"checked_key":["a.t","k"],"uses":[{"name":"x\ny","schema":"a"}]}"#,
-            "\nSELECT b.c\n"
-        );
-        let statement = DeferredStatement {
-            uses: BTreeSet::from([TableName::new("a", "x\ny")]),
-            checked_key: Some(("a.t".to_owned(), "k".to_owned())),
-            ..DeferredStatement::unrelated("SELECT b.c\n".to_owned())
-        };
-        assert_eq!(DeferredStatement::decode(stored), statement);
-        assert_eq!(DeferredStatement::decode(&statement.encode()), statement);
     }
 }

@@ -239,7 +239,7 @@ impl CatalogObject {
     }
 
     /// The table of which this one is a partition.
-    pub fn partition_parent(&self) -> Option<ObjectId> {
+    pub(crate) fn partition_parent(&self) -> Option<ObjectId> {
         let parent = self.fact("partition of")?;
         Some(ObjectId::new(ObjectKind::Table, parent))
     }

@@ -16,7 +16,7 @@ macro_rules! join_branches {
 }
 
 /// Describes every object. `$1` is the lower major version of the two servers.
-pub const ALL_OBJECTS: &str = join_branches!(
+pub(crate) const ALL_OBJECTS: &str = join_branches!(
     "wholes",
     "columns",
     "constraints",

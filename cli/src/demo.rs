@@ -141,7 +141,7 @@ async fn show(
     let kill_at = run.workload.began + run.duration / 2;
     let mut outage =
         ConsumerOutage::schedule(config, options.partitions, prepared, kill_at).await?;
-    let migrates = config.producer_options.replicates_ddl;
+    let migrates = config.producer.replicates_ddl;
     let mut is_migration_pending = migrates;
     while run.next_second(outage.is_ongoing()).await? {
         if is_migration_pending && run.workload.began.elapsed() >= run.duration / 4 {

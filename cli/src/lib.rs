@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use walbraid_admin::config::{self, ServerSides};
+use walbraid_admin::config::{self, SchemaAccess, ServerSides};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::{
@@ -96,6 +96,7 @@ fn execute(
         CliCommand::Man(options) => generate::man(&options.directory).map(|()| ExitCode::SUCCESS),
         command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
             Ok(mut config) => {
+                config.schema_access = choose_access(&command);
                 if matches!(
                     command,
                     CliCommand::Produce | CliCommand::Consume(_) | CliCommand::Run
@@ -149,6 +150,26 @@ fn needs(command: &CliCommand) -> ServerSides {
         CliCommand::Teardown(_) => ServerSides::PUBLISHER,
         CliCommand::Setup(_) | CliCommand::Wait(_) => ServerSides::BOTH.or_export(),
         CliCommand::Demo(_) => ServerSides::BOTH,
+    }
+}
+
+/// Only a command that writes to schema `walbraid` upgrades it.
+fn choose_access(command: &CliCommand) -> SchemaAccess {
+    match command {
+        CliCommand::Promote(options) if !options.check => SchemaAccess::Promote,
+        CliCommand::Cutover(options) if !options.check => SchemaAccess::Write,
+        CliCommand::Setup(options) if !options.print_capture && !options.for_clone => {
+            SchemaAccess::Write
+        }
+        CliCommand::Teardown(options) if !options.export_only => SchemaAccess::Write,
+        CliCommand::Schema(args::schema::SchemaCommand::Apply(_))
+        | CliCommand::Consume(_)
+        | CliCommand::MarkSynced(_)
+        | CliCommand::Resync(_)
+        | CliCommand::Run
+        | CliCommand::Skip(_)
+        | CliCommand::Verify(_) => SchemaAccess::Write,
+        _ => SchemaAccess::Read,
     }
 }
 

@@ -8,7 +8,6 @@
 mod access;
 mod archives;
 mod context;
-mod table_sync;
 mod copy_causes;
 mod describe;
 mod enum_labels;
@@ -26,6 +25,7 @@ mod schema_map;
 mod shared_tables;
 mod skipped_tables;
 mod steps;
+mod table_sync;
 mod transaction;
 
 pub(crate) use walbraid_subscriber::store::ddl_state::last_applied;

@@ -12,7 +12,7 @@ pub mod pipeline;
 pub mod table_sync;
 mod worker;
 
-pub use pipeline::{run, run_with, run_with_options};
+pub use pipeline::run;
 /// Keeps prepared transactions for other targets. This is the only stable Rust interface.
 #[doc(inline)]
 pub use walbraid_subscriber::prepared::recovery;

@@ -18,7 +18,6 @@ use std::sync::{Arc, OnceLock, mpsc as std_mpsc};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use prometheus_client::registry::Registry;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -26,11 +25,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client::adopt_topic_codec;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
-use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::group::{Group, Membership};
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_subscriber::config::ConsumerConfig;
+use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use self::assignment::MemberAssignment;
@@ -47,63 +46,33 @@ use crate::lane::supervisor::BundleSupervisor;
 /// How long after the group is back the answer may come to what was sent while it was in trouble.
 const FENCE_GRACE_MS: u64 = 10_000;
 
-/// Runs a consumer until `shutdown`, or until a person must act.
-pub async fn run(
-    config: Config,
-    registry: &mut Registry,
-    shutdown: CancellationToken,
-) -> Result<(), Stop> {
-    let metrics = Metrics::new(&config.stream, registry);
-    run_with(config, metrics, shutdown).await
-}
-
-/// Like [`run`], with metrics that are registered already, so that they can be served meanwhile.
-pub async fn run_with(
-    config: Config,
-    metrics: Metrics,
-    shutdown: CancellationToken,
-) -> Result<(), Stop> {
-    run_with_options(config, Options::default(), metrics, shutdown).await
-}
-
-/// Like [`run_with`], with optional settings.
-pub async fn run_with_options(
-    config: Config,
-    options: Options,
-    metrics: Metrics,
-    shutdown: CancellationToken,
-) -> Result<(), Stop> {
-    box_consumer(config, options, metrics, shutdown).await
-}
-
-/// Boxing compiles the consumer in this crate, with its optimization, instead of in the caller's.
-fn box_consumer(
-    config: Config,
-    options: Options,
+/// Runs a consumer until `shutdown`, or until a person must act. The caller registers the metrics,
+/// so that it can serve them meanwhile.
+pub fn run(
+    config: ConsumerConfig,
     metrics: Metrics,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, Result<(), Stop>> {
-    Box::pin(follow_stream(config, options, metrics, shutdown))
+    // Boxing compiles the consumer in this crate, with its optimization, not in the caller's.
+    Box::pin(follow_stream(config, metrics, shutdown))
 }
 
 async fn follow_stream(
-    config: Config,
-    options: Options,
+    config: ConsumerConfig,
     metrics: Metrics,
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
-    metrics.set_delay(options.delay);
-    let (config, options) = (Arc::new(config), Arc::new(options));
+    metrics.set_delay(config.replication.delay);
+    let config = Arc::new(config);
     loop {
-        let mut fitted = Config::clone(&config);
-        let setup = Box::pin(prepare(&config, &options.schema_map, &shutdown));
+        let mut fitted = ConsumerConfig::clone(&config);
+        let setup = Box::pin(prepare(&config, &config.replication.schema_map, &shutdown));
         let setup = adopt_topic_codec(&mut fitted.kafka.properties, &config.kafka.topic, setup);
         let setup = shutdown.run_until_cancelled(setup).await.transpose()?;
         let Some(known) = setup.flatten() else { break };
         let generation = known.generation;
         let shared = Arc::new(fitted);
-        let options = Arc::clone(&options);
-        let Err(stop) = consume(shared, options, known, &metrics, &shutdown).await else {
+        let Err(stop) = consume(shared, known, &metrics, &shutdown).await else {
             break;
         };
         let is_replaced = shutdown.run_until_cancelled(generation.is_replaced(&config));
@@ -120,8 +89,7 @@ async fn follow_stream(
 
 /// Applies the stream as it was read at the start.
 async fn consume(
-    config: Arc<Config>,
-    options: Arc<Options>,
+    config: Arc<ConsumerConfig>,
     known: StreamSetup,
     metrics: &Metrics,
     shutdown: &CancellationToken,
@@ -129,7 +97,7 @@ async fn consume(
     let mut layout = known.layout;
     let mut trouble = Retry::new("consumer group membership");
     let stream = (&known.stream, known.database_oid);
-    let index_builder = IndexBuilder::new(&config, &options, stream, metrics);
+    let index_builder = IndexBuilder::new(&config, stream, metrics);
     let mut building = Box::pin(index_builder.run());
     let mut early_start = EarlyStart::default();
     if layout.lane_count == 1 {
@@ -140,7 +108,6 @@ async fn consume(
         let group = Group::join(&clients(&config), &config.kafka.topic, tell);
         let mut lanes = MemberLanes {
             config: Arc::clone(&config),
-            options: Arc::clone(&options),
             known: &known,
             metrics,
             index_builder: &index_builder,
@@ -208,8 +175,7 @@ type EndedBundle = (u64, Result<Option<Replan>, Stop>);
 
 /// All lanes of this process.
 struct MemberLanes<'a> {
-    config: Arc<Config>,
-    options: Arc<Options>,
+    config: Arc<ConsumerConfig>,
     known: &'a StreamSetup,
     metrics: &'a Metrics,
     index_builder: &'a IndexBuilder,
@@ -256,7 +222,7 @@ impl MemberLanes<'_> {
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(MembershipEnd::Asked),
                 () = standby.is_told(), if self.running.is_empty() => {
-                    let reason = self.assignment.standby_reason(self.options.lane_order);
+                    let reason = self.assignment.standby_reason(self.config.replication.lane_order);
                     standby.tell(&self.config.stream, reason);
                 }
                 () = self.group.ended() => {
@@ -341,7 +307,7 @@ impl MemberLanes<'_> {
                     self.assignment.partitions.remove(&partition.unsigned_abs());
                 }
                 self.assignment.isolated.clear();
-                let shares = self.assignment.shares(&self.config, &self.options);
+                let shares = self.assignment.shares(&self.config);
                 for lane in self.running.values_mut() {
                     if !shares.contains(&lane.share) {
                         lane.given_up.store(lost, Ordering::Relaxed);
@@ -416,7 +382,7 @@ impl MemberLanes<'_> {
             ..layout
         };
         assignment.is_confirmed = is_confirmed;
-        if is_confirmed && self.options.lane_order != layout.order {
+        if is_confirmed && self.config.replication.lane_order != layout.order {
             tracing::warn!(
                 event = "lane_order_differs",
                 hint = "Give all members the same lanes.order.",
@@ -428,9 +394,9 @@ impl MemberLanes<'_> {
 
     /// Stops the bundles that are no longer planned, and starts those whose lanes are free.
     fn reconcile(&mut self) -> Result<(), Failure> {
-        let shares = self.assignment.shares(&self.config, &self.options);
+        let shares = self.assignment.shares(&self.config);
         if self.assignment.partitions.contains(&0) {
-            self.assignment.layout.order = self.options.lane_order;
+            self.assignment.layout.order = self.config.replication.lane_order;
         }
         let mut busy: Vec<u32> = Vec::new();
         for running in self.running.values() {
@@ -467,7 +433,6 @@ impl MemberLanes<'_> {
         }
         let mut context = LaneContext::new(
             &self.config,
-            &self.options,
             stream,
             *database_oid,
             &share,

@@ -17,8 +17,7 @@ pub(crate) mod writers;
 
 pub use barrier::PeerBarrier;
 pub(crate) use deferred::read_statement;
-pub use deferred::{Deferred, clear_deferred, defer, defer_until, deferred};
-pub use deferred::{defer_statement, defer_statements};
+pub use deferred::{Deferred, clear_deferred, defer_statements, defer_until, deferred};
 pub use holders::settled_holders;
 pub use joining::mark_copied_earlier;
 pub use request::mark_withheld;

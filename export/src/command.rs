@@ -51,7 +51,7 @@ pub struct ExportStatus {
 
 /// A table that is no longer exported.
 #[derive(Clone, Debug)]
-pub struct FormerTable {
+pub(crate) struct FormerTable {
     /// Its last name.
     pub name: TableName,
     /// The topic that has its events. No exported table uses it.
@@ -60,7 +60,7 @@ pub struct FormerTable {
 
 /// One exported table.
 #[derive(Clone, Debug)]
-pub struct ExportedTable {
+pub(crate) struct ExportedTable {
     /// Its name.
     pub name: TableName,
     /// While its existing rows are due, how many have been exported. It is 0 again while its
@@ -78,7 +78,7 @@ pub struct ExportedTable {
 
 /// The place at which a table's readers must restart, after they have been emptied.
 #[derive(Clone, Debug)]
-pub struct TableRewind {
+pub(crate) struct TableRewind {
     /// The table's topic.
     pub topic: String,
     /// The offset in each of its partitions.
@@ -212,7 +212,6 @@ impl ExportWatch {
         let Some(progress) = self.state.find_oldest_progress().filter(|_| !is_requested) else {
             return Ok(false);
         };
-        let (source, options) = (&config.source, &config.source_options);
         let read = async {
             if progress.is_unread() {
                 return open_successor(config, progress.start_lsn, false)
@@ -221,7 +220,7 @@ impl ExportWatch {
             }
             let position =
                 ReadPosition::from_json(&progress.position).map_err(Failure::Definite)?;
-            let mut reader = TransactionReader::resume(source, options, &position, false).await?;
+            let mut reader = TransactionReader::resume(&config.kafka, &position, false).await?;
             reader.poll_piece().await.map(drop)
         };
         let has_stopped = (self.state.stop.as_ref())
@@ -240,7 +239,7 @@ impl ExportWatch {
     /// Cancels the export's copies and deletes its state topic, and the sealed one of a
     /// predecessor whose stream is gone. If Kafka forbids that, they are emptied. The table topics
     /// stay.
-    pub async fn remove_export(self, config: &ExportConfig) -> Result<(), Stop> {
+    pub(crate) async fn remove_export(self, config: &ExportConfig) -> Result<(), Stop> {
         self.remove_state(config).await.map(drop)
     }
 

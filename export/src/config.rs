@@ -10,19 +10,24 @@ use rdkafka::ClientConfig;
 use walbraid_debezium::EventSettings;
 use walbraid_kafka::client;
 use walbraid_kafka::table_sync::SideTopics;
-use walbraid_reader::config::is_work_table;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::pattern::Pattern;
+use walbraid_schemas::sql::work_table::is_work_table;
 use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 use walbraid_schemas::{Column, Identity, Lsn, Table};
 
-/// Everything that one export is told. Start from [`ExportConfig::new`] and set fields.
-#[derive(Clone, Debug)]
+/// All settings of one export. Their defaults are in the key table of `walbraid-admin`.
+#[derive(Clone, Debug, Default)]
 pub struct ExportConfig {
-    /// The stream's topic and registry. The subscriber is not used.
-    pub source: walbraid_reader::config::Config,
-    /// Further settings of the registry and of the side topics.
-    pub source_options: walbraid_reader::config::Options,
+    pub stream: String,
+    /// The stream's topic, which the exporter reads.
+    pub kafka: TopicConfig,
+    /// The settings of the side topics, from which it reads existing rows.
+    pub snapshot: SnapshotSettings,
+    /// How long a shutdown waits for the open Kafka transaction.
+    pub shutdown_timeout_ms: u64,
     /// librdkafka's properties for writing.
     pub producer_properties: BTreeMap<String, String>,
     /// The form of the events.
@@ -43,8 +48,6 @@ pub struct ExportConfig {
     pub group_id: Option<String>,
     /// The partitions of a new table topic.
     pub partitions: i32,
-    /// The replicas of a new topic, or -1 for the brokers' default.
-    pub replication_factor: i32,
     /// The size limit of an event, and `max.message.bytes` of a new table topic.
     pub message_bytes_max: usize,
     /// The shortest time between two Kafka commits. A backlog makes it at least ten times as long.
@@ -64,35 +67,9 @@ pub struct ExportConfig {
 }
 
 impl ExportConfig {
-    /// The default export of a stream.
-    pub fn new(source: walbraid_reader::config::Config, events: EventSettings) -> Self {
-        Self {
-            source,
-            source_options: walbraid_reader::config::Options::default(),
-            producer_properties: BTreeMap::new(),
-            events,
-            include_tables: Vec::new(),
-            exclude_tables: Vec::new(),
-            wants_whole_rows: None,
-            exports_existing_rows: true,
-            start_lsn: None,
-            group_id: None,
-            partitions: 1,
-            replication_factor: -1,
-            message_bytes_max: 8 << 20,
-            commit_interval: Duration::from_millis(25),
-            transaction_timeout: Duration::from_secs(900),
-            waits_on_error: false,
-            exports_again_on_rewrite: false,
-            fallback_topic: None,
-            routed_topics_max: 100,
-            has_subscriber: false,
-        }
-    }
-
     /// The compacted topic that holds the export's state. Its name is also the `transactional.id`.
     pub fn state_topic(&self) -> String {
-        let (topic, prefix) = (&self.source.kafka.topic, &self.events.topic_prefix);
+        let (topic, prefix) = (&self.kafka.topic, &self.events.topic_prefix);
         format!("{topic}.export.{prefix}")
     }
 
@@ -146,7 +123,7 @@ impl ExportConfig {
 
     /// Whether a topic is the stream's or an export's own, or named like another stream's.
     pub fn is_reserved_topic(&self, topic: &str) -> bool {
-        let (name, main) = (fold_name(topic), fold_name(&self.source.kafka.topic));
+        let (name, main) = (fold_name(topic), fold_name(&self.kafka.topic));
         let prefix = fold_name(&self.events.topic_prefix);
         let is_side = |rest: &str| {
             matches!(rest, "" | "_control" | "_snapshot" | "_subscribers")
@@ -160,7 +137,7 @@ impl ExportConfig {
     }
 
     pub(crate) fn side_topics(&self) -> SideTopics {
-        SideTopics::new(&self.source.kafka.topic, &self.producer_properties)
+        SideTopics::new(&self.kafka.topic, &self.producer_properties)
     }
 
     /// The configuration of a client that writes, or administers topics. The user's time limits
@@ -183,11 +160,7 @@ impl ExportConfig {
     /// The configuration of a client that reads committed records, and reports their end.
     pub(crate) fn configure_reading(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
-        client::configure(
-            &mut config,
-            "walbraid-export",
-            &self.source.kafka.properties,
-        );
+        client::configure(&mut config, "walbraid-export", &self.kafka.properties);
         client::configure_reading(&mut config, &self.group());
         config
             .remove("group.instance.id")

@@ -12,14 +12,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_debezium::{
     KeyForm, MessageEncoder, OutboxEncoder, TableEncoder, TransactionEncoder, topic_name,
 };
-use walbraid_schemas::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::Piece;
+use walbraid_schemas::avro::names;
+use walbraid_schemas::error::ErrorCode;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef};
-use walbraid_schemas::avro::names;
 
 pub(crate) use self::hidden_columns::follow_hidden_columns;
 use self::registration::TableRegistration;
@@ -189,13 +189,11 @@ impl<'a> EncoderFactory<'a> {
         state: &mut ExportState,
         registration: TableRegistration<'_>,
     ) -> Result<TableEncoder, Failure> {
-        let has_earlier_form = registration.has_earlier_form();
         let (name, mut schemas) = (registration.name, registration.schemas);
         let entry = state.tables().get(&name);
         schemas.key_history = Some(KeyHistory {
             topic_id: entry.and_then(|one| one.topic_id.clone()),
             forms: registration.forms,
-            has_earlier_form,
         });
         if entry.is_none_or(|one| one.schemas != schemas) {
             let entry = state.change_table(&name);
@@ -357,8 +355,7 @@ impl<'a> EncoderFactory<'a> {
 }
 
 pub(crate) fn open_registry(config: &ExportConfig) -> Result<Option<RegistryClient>, Stop> {
-    let (source, options) = (&config.source, &config.source_options.registry);
-    RegistryClient::open_optional(&source.registry, options, &source.kafka.topic)
+    RegistryClient::open_optional(&config.kafka.registry, &config.kafka.topic)
 }
 
 fn require_registry(registry: Option<&RegistryClient>) -> Result<&RegistryClient, Failure> {

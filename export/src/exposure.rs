@@ -2,9 +2,9 @@
 
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::pattern::Pattern;
+use walbraid_schemas::sql::quote;
 use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
 use walbraid_schemas::{Column, Stop, StopKind, Table};
-use walbraid_schemas::sql::quote;
 
 use crate::config::ExportConfig;
 

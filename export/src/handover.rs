@@ -46,7 +46,7 @@ pub async fn hand_over_export(
     marks: &[(TableName, String)],
     current: Inventory,
 ) -> Result<(), Stop> {
-    let topic = &former.source.kafka.topic;
+    let topic = &former.kafka.topic;
     let is_done = |state: &ExportState| {
         let predecessor = state.predecessor.as_ref();
         predecessor.is_some_and(|one| one.topic == *topic && one.start_lsn == start)
@@ -55,7 +55,7 @@ pub async fn hand_over_export(
     if read_state(successor).await?.as_ref().is_some_and(is_done) {
         return Ok(());
     }
-    let sealed = seal_state(former, Some(successor.source.kafka.topic.clone())).await?;
+    let sealed = seal_state(former, Some(successor.kafka.topic.clone())).await?;
     let predecessor = ExportPredecessor {
         topic: topic.clone(),
         start_lsn: start,
@@ -96,10 +96,10 @@ pub(crate) async fn remove_predecessor(
         return Ok(());
     }
     let mut former = config.clone();
-    former.source.kafka.topic.clone_from(&predecessor.topic);
+    former.kafka.topic.clone_from(&predecessor.topic);
     let state = read_state(&former).await?.unwrap_or_default();
     let successor_topic = (state.end.as_ref()).and_then(|end| end.successor_topic.as_ref());
-    if successor_topic == Some(&config.source.kafka.topic) {
+    if successor_topic == Some(&config.kafka.topic) {
         remove_state_topic(&former, &state).await?;
     }
     Ok(())

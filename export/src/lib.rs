@@ -5,11 +5,10 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod command;
 mod clock;
+mod command;
 mod config;
 mod context;
-mod table_sync;
 mod encoders;
 mod event_output;
 mod exposure;
@@ -29,21 +28,20 @@ mod routing;
 mod session;
 mod state;
 mod state_topic;
+mod table_sync;
 mod table_topics;
 mod takeover;
 mod topics;
 mod turns;
 mod writer;
 
-pub use command::TableRewind;
-pub use command::{
-    ExportStatus, ExportWatch, ExportedTable, FormerTable, check_transactions, create_export,
-    send_requests,
-};
+pub(crate) use command::TableRewind;
+pub use command::{ExportStatus, ExportWatch, check_transactions, create_export, send_requests};
+pub(crate) use command::{ExportedTable, FormerTable};
 pub use config::ExportConfig;
 pub use handover::{end_export, hand_over_export, record_export_baseline};
 pub use listing::MARK_HINT;
-pub use pipeline::{run, run_with_readiness};
+pub use pipeline::run;
 pub use state::{ExportEnd, ExportRequest, ExportStop};
 pub use state_topic::compaction::check_state_topic;
 pub use table_topics::check_topic_names;

@@ -23,6 +23,7 @@ use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::group::{Group, Membership};
 use walbraid_schemas::error::SET_UP_OR_RESYNC;
+use walbraid_schemas::process::sample::PipelineSample;
 use walbraid_schemas::{Stop, StopKind};
 
 use self::sessions::run_sessions;
@@ -37,31 +38,21 @@ use crate::topics::{PRIVILEGES_HINT, TopicAdmin};
 /// How long an exporter has no partition before it says that it stands by.
 const STANDBY_NOTICE: Duration = Duration::from_secs(5);
 
-/// Registers the export's metrics, and returns the future that exports until `shutdown`, or until
-/// a person must act. With [`ExportConfig::waits_on_error`], it waits for that instead.
-/// It also ends, without an error, once a cutover has ended the export.
+/// Registers the exporter's metrics. Returns the exporter, which runs until the shutdown or until a
+/// person must act, and a function that samples its state.
 pub fn run(
-    config: ExportConfig,
-    registry: &mut Registry,
-    shutdown: CancellationToken,
-) -> impl Future<Output = Result<(), Stop>> + use<> {
-    run_with_readiness(config, registry, shutdown).0
-}
-
-/// Like [`run`]. The returned function tells whether the process exports or stands by.
-pub fn run_with_readiness(
     mut config: ExportConfig,
     registry: &mut Registry,
     shutdown: CancellationToken,
 ) -> (
     impl Future<Output = Result<(), Stop>> + use<>,
-    impl Fn() -> bool + use<>,
+    impl Fn() -> PipelineSample + use<>,
 ) {
     // The readers join no group, but librdkafka looks theirs up, and the ACLs cover only this one.
-    config.source.kafka.group_id = Some(config.group());
-    config.source_options.registry.requires_error_codes = true;
+    config.kafka.group_id = config.group();
+    config.kafka.registry.requires_error_codes = true;
     let context = Arc::new(SessionContext {
-        metrics: ExportMetrics::register(registry, &config.source.stream),
+        metrics: ExportMetrics::register(registry, &config.stream),
         config,
         shutdown,
         last_link_lsn: AtomicU64::default(),
@@ -69,10 +60,15 @@ pub fn run_with_readiness(
         has_ended: AtomicBool::default(),
     });
     let metrics = context.metrics.clone();
-    let is_ready = move || metrics.active.get() == 1 || metrics.standby.get() == 1;
+    let sample = move || PipelineSample {
+        is_ready: metrics.active.get() == 1 || metrics.standby.get() == 1,
+        transactions: metrics.transactions.get(),
+        lag_ms: metrics.lag_seconds.get() * 1e3,
+        ..PipelineSample::default()
+    };
     // Boxing compiles the exporter in this crate, with its optimization, not in the caller's.
     let exporter: BoxFuture<'static, _> = Box::pin(supervise_exporter(context));
-    (exporter, is_ready)
+    (exporter, sample)
 }
 
 /// Runs the exporter, and reports every end other than the shutdown, also a panic.
@@ -126,13 +122,13 @@ async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Re
         .await;
     created.ok_or(Failure::Shutdown)??;
     let clients = Clients {
-        properties: config.source.kafka.properties.clone(),
+        properties: config.kafka.properties.clone(),
         group_id: config.group(),
         queue_bytes: 0,
     };
     let (sender, mut events) = mpsc::unbounded_channel();
     let group = Group::join(&clients, &config.state_topic(), sender)?;
-    let grace = Duration::from_millis(config.source.shutdown_timeout_ms);
+    let grace = Duration::from_millis(config.shutdown_timeout_ms);
     let ended = async {
         loop {
             let assigned = await_assignment(context, &mut events, stops);
@@ -178,7 +174,7 @@ async fn create_state_topic(context: &SessionContext) -> Result<(), Failure> {
     let (admin, mut retry) = (TopicAdmin::new(config)?, Retry::new("connecting to Kafka"));
     loop {
         let create = async {
-            let topic = &config.source.kafka.topic;
+            let topic = &config.kafka.topic;
             let required = admin.require_topic(topic, SET_UP_OR_RESYNC).await;
             if let Err(Failure::Definite(stop)) = &required
                 && stop.kind == StopKind::TopicMissing

@@ -100,8 +100,7 @@ async fn list_earlier_prepares(
 }
 
 async fn open_reader(config: &ExportConfig, lsn: Lsn) -> Result<TransactionReader, Failure> {
-    let (source, options) = (&config.source, &config.source_options);
-    let reader = TransactionReader::open(source, options, Start::Lsn(lsn), false).await?;
+    let reader = TransactionReader::open(&config.kafka, Start::Lsn(lsn), false).await?;
     reader.ok_or_else(|| lost_prepare(lsn))
 }
 

@@ -6,8 +6,8 @@
 use apache_avro::Schema;
 use apache_avro::reader::datum::GenericDatumReader;
 use walbraid_debezium::{EventBuffer, TableEncoder};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::{Stop, StopKind};
 
 /// Fails unless every Avro key and value is exactly one datum of its schema.
 pub(crate) fn read_back_events(encoder: &TableEncoder, events: &EventBuffer) -> Result<(), Stop> {

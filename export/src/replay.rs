@@ -17,10 +17,10 @@ use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
 use walbraid_schemas::Lsn;
 
 use crate::context::SessionContext;
-use crate::table_sync::{CopyExporter, FailedCopy};
 use crate::links::{BUSY_POLL, LinkExporter, LinkStep, NO_LIMIT};
 use crate::listing::{DueLsns, hold_tables, park_reached_tables, plan_replay, release_tables};
 use crate::state::{ExportState, ExportStop};
+use crate::table_sync::{CopyExporter, FailedCopy};
 use crate::turns::{TurnDeadline, choose_replay_time};
 use crate::writer::{ExportWriter, ReaderRole};
 
@@ -223,8 +223,7 @@ impl<'a> TableReplay<'a> {
             None => {
                 let (config, exported_lsn) = (&self.context.config, progress.exported_lsn);
                 writer.commit().await?;
-                let (source, options) = (&config.source, &config.source_options);
-                let reader = TransactionReader::resume(source, options, &position, true).await?;
+                let reader = TransactionReader::resume(&config.kafka, &position, true).await?;
                 let links = LinkExporter::new(self.context, reader, exported_lsn, self.suspect_lsn);
                 writer.start_reader(links.end_lsn());
                 self.links.insert(links)

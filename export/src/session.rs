@@ -11,7 +11,6 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::Inventory;
 
 use crate::context::SessionContext;
-use crate::table_sync::CopyExporter;
 use crate::links::{LinkExporter, LinkStep, NO_LIMIT, choose_pause};
 use crate::listing::{
     InventoryQueue, follow_inventory, follow_requests, settle_renames, settle_unlisted,
@@ -19,6 +18,7 @@ use crate::listing::{
 use crate::replay::TableReplay;
 use crate::state::ExportRequest;
 use crate::state_topic::StateReader;
+use crate::table_sync::CopyExporter;
 use crate::turns::{TURN_TIME, choose_extra_work};
 use crate::writer::ExportWriter;
 

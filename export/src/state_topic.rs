@@ -274,7 +274,7 @@ mod tests {
         let mut config = build_config();
         let properties = &mut config.producer_properties;
         properties.insert("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
-        config.source.kafka.properties.clone_from(properties);
+        config.kafka.properties.clone_from(properties);
         cluster.create_topic(&config.state_topic(), 1, 1).unwrap();
         let records = vec![(ACTIVITY_KEY.to_owned(), Some(b"0".to_vec())); 5_000];
         write_records(&config, &records).await.unwrap();

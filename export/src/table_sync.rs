@@ -78,7 +78,7 @@ impl<'a> CopyExporter<'a> {
         incarnation: Incarnation,
     ) -> Result<Self, Failure> {
         let topics = config.side_topics();
-        topics.create(&config.source_options.snapshot).await?;
+        topics.create(&config.snapshot).await?;
         Ok(Self {
             config,
             control: Control::open(&topics, incarnation).await?,

@@ -8,20 +8,20 @@ use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_reader::log::transactions::{
     ReadPosition, Start, TransactionReader, refuse_expired_topic,
 };
-use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::error::SET_UP_OR_RESYNC;
+use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::clock::read_clock_us;
 use crate::config::ExportConfig;
 use crate::context::SessionContext;
-use crate::table_sync::CopyExporter;
 use crate::links::BUSY_POLL;
 use crate::listing::{follow_inventory, follow_requests, reset_state};
 use crate::producer::TransactionalProducer;
 use crate::session::ExportSession;
 use crate::state::{ExportProgress, ExportState};
 use crate::state_topic::StateReader;
+use crate::table_sync::CopyExporter;
 use crate::writer::ExportWriter;
 
 /// How long a new export waits for the producer's inventory before it reports that.
@@ -62,8 +62,7 @@ pub(crate) async fn open_session<'a>(
             false => position,
         };
         inventory = await_inventory(context, &mut reader).await?;
-        let (source, options) = (&config.source, &config.source_options);
-        reader = TransactionReader::resume(source, options, &position, true).await?;
+        reader = TransactionReader::resume(&config.kafka, &position, true).await?;
         state.progress = Some(progress);
     }
     reader.set_inventory(&inventory);
@@ -101,8 +100,7 @@ async fn resume_reader(
         return Ok(Some(reader));
     }
     let position = ReadPosition::from_json(&progress.position).map_err(Failure::Definite)?;
-    let (source, options) = (&config.source, &config.source_options);
-    match TransactionReader::resume(source, options, &position, true).await {
+    match TransactionReader::resume(&config.kafka, &position, true).await {
         Err(Failure::Definite(stop))
             if stop.kind == StopKind::Incarnation && config.exports_existing_rows =>
         {
@@ -123,10 +121,8 @@ pub(crate) async fn open_successor(
     start: Lsn,
     follows: bool,
 ) -> Result<Option<TransactionReader>, Failure> {
-    let options = &config.source_options;
     Box::pin(TransactionReader::open(
-        &config.source,
-        options,
+        &config.kafka,
         Start::After(start),
         follows,
     ))
@@ -144,15 +140,14 @@ fn describe_unfinished_cutover() -> Failure {
 }
 
 async fn open_reader(config: &ExportConfig, start: Start) -> Result<TransactionReader, Failure> {
-    let reader =
-        TransactionReader::open(&config.source, &config.source_options, start, true).await?;
+    let reader = TransactionReader::open(&config.kafka, start, true).await?;
     if reader.is_none() {
-        refuse_expired_topic(&config.source).await?;
+        refuse_expired_topic(&config.kafka).await?;
     }
     reader.ok_or_else(|| {
         let message = format!(
             "topic \"{}\" has no records of walbraid",
-            config.source.kafka.topic
+            config.kafka.topic
         );
         Failure::Definite(Stop::new(StopKind::NotSetUp, message).hint(SET_UP_OR_RESYNC))
     })

@@ -32,7 +32,7 @@ impl ExportConfig {
     pub fn specify_event_topic(&self) -> TopicSpec {
         TopicSpec::for_events(
             self.partitions,
-            self.replication_factor,
+            self.kafka.replication_factor,
             self.message_bytes_max,
         )
     }
@@ -83,7 +83,7 @@ impl TopicAdmin {
 
     /// Creates the state topic, and returns false if it exists.
     pub(crate) async fn create_state_topic(&self, config: &ExportConfig) -> Result<bool, Error> {
-        let spec = TopicSpec::for_export_state(config.replication_factor);
+        let spec = TopicSpec::for_export_state(config.kafka.replication_factor);
         let created = self.create(&[config.state_topic()], &spec).await?;
         Ok(!created.is_empty())
     }

@@ -445,7 +445,7 @@ impl<'a> ExportWriter<'a> {
     /// Stores the ends by which a mirror of the topics is checked. Call it after the last commit.
     /// A failure costs only marks on a mirror, so it does not fail the stop.
     pub(crate) async fn commit_topic_ends(&mut self) {
-        let limit = Duration::from_millis(self.config.source.shutdown_timeout_ms / 2);
+        let limit = Duration::from_millis(self.config.shutdown_timeout_ms / 2);
         let recording = async {
             // A commit returns before its events are readable, but the next one waits for that.
             self.commit().await?;

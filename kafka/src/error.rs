@@ -1,8 +1,8 @@
 //! Classifies Kafka errors as temporary or permanent, and words them.
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
-use walbraid_schemas::error::{ErrorCode, SET_UP_OR_RESYNC};
 use walbraid_schemas::error::login::Login;
+use walbraid_schemas::error::{ErrorCode, SET_UP_OR_RESYNC};
 use walbraid_schemas::{Stop, StopKind};
 
 /// Marks a temporary token failure. librdkafka passes such failures back as text only.
@@ -65,7 +65,9 @@ pub fn refusal(code: Code, reason: &str) -> Option<Stop> {
         Code::Authentication | Code::SaslAuthenticationFailed
             if !reason.contains(TOKEN_UNAVAILABLE) =>
         {
-            let mut stop = Login::User.refused(reason)?.with_code(ErrorCode::RefusedLogin);
+            let mut stop = Login::User
+                .refused(reason)?
+                .with_code(ErrorCode::RefusedLogin);
             stop.message = format!("Kafka authentication failed: {reason}");
             if reason.contains("token") {
                 stop = stop.hint("Check the \"kafka.sasl.oauthbearer\" settings.");

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use reqwest::{Certificate, Client, ClientBuilder, Identity, StatusCode};
-use walbraid_schemas::process::registry::Registry;
 
 /// Everything but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -54,14 +53,11 @@ pub(crate) fn configure_client(
     timeout: Duration,
 ) -> Result<ClientBuilder, String> {
     let mut builder = Client::builder().user_agent("walbraid").timeout(timeout);
-    let servers = Registry {
-        urls: urls.to_vec(),
-        ..Registry::default()
-    };
-    if servers.is_local() {
+    let is_local = urls.iter().all(|url| is_local(url));
+    if is_local {
         builder = builder.no_proxy();
     }
-    if servers.is_local() && urls.iter().all(|url| url.starts_with("http://")) {
+    if is_local && urls.iter().all(|url| url.starts_with("http://")) {
         // Loading the system's certificates takes tens of milliseconds.
         builder = builder.tls_certs_only([]);
     }
@@ -96,6 +92,18 @@ pub(crate) fn is_temporary(status: StatusCode) -> bool {
         )
 }
 
+/// Whether the address is of this machine. No proxy is used for it, whatever `http_proxy` says.
+fn is_local(url: &str) -> bool {
+    let Ok(url) = reqwest::Url::parse(url) else {
+        return false;
+    };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost"
+        || host
+            .parse::<std::net::IpAddr>()
+            .is_ok_and(|ip| ip.is_loopback())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,5 +113,19 @@ mod tests {
         let plain = "walbraid.shop.public.a_x002E_b";
         assert_eq!(escape(plain).to_string(), plain);
         assert_eq!(escape("a/b ü").to_string(), "a%2Fb%20%C3%BC");
+    }
+
+    #[test]
+    fn a_server_of_this_machine_is_known_by_its_address() {
+        for (url, expected) in [
+            ("http://127.0.0.1:8081/apis/ccompat/v7", true),
+            ("https://me:secret@LOCALHOST", true),
+            ("http://[::1]:8081", true),
+            ("http://registry.example/127.0.0.1", false),
+            ("http://localhost.example:8081", false),
+            ("http://10.0.0.1", false),
+        ] {
+            assert_eq!(is_local(url), expected, "{url}");
+        }
     }
 }

@@ -1,9 +1,11 @@
 //! A client of the Confluent schema registry API, for the subjects of one topic.
 
+mod addresses;
 mod client;
+mod config;
 mod fault;
-mod options;
 mod transport;
 
-pub use client::{RegistryClient, Subjects};
-pub use options::RegistryOptions;
+pub use client::RegistryClient;
+pub(crate) use client::Subjects;
+pub use config::RegistryConfig;

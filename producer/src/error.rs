@@ -14,8 +14,8 @@
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
-use walbraid_schemas::error::Remedy;
 use walbraid_kafka::error::{classify, classify_call, is_from_registry};
+use walbraid_schemas::error::Remedy;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 use walbraid_wire::{Error, ServerRole, SqlState};
@@ -104,7 +104,9 @@ impl From<ProducerFailure> for Stop {
 impl From<Undecodable> for ProducerFailure {
     fn from(error: Undecodable) -> ProducerFailure {
         match error {
-            Undecodable::LeftOut { .. } => Stop::from(error).with_remedy(Remedy::RecreateStream).into(),
+            Undecodable::LeftOut { .. } => {
+                Stop::from(error).with_remedy(Remedy::RecreateStream).into()
+            }
             _ => ProducerFailure::Definite(error.into()),
         }
     }
@@ -122,7 +124,7 @@ impl From<Error> for ProducerFailure {
         if error.is_transient() {
             ProducerFailure::Transient(RetryCause::Publisher, stop)
         } else if is_in_wal && error.hint().is_none() {
-stop.with_remedy(Remedy::RecreateStream).into()
+            stop.with_remedy(Remedy::RecreateStream).into()
         } else {
             ProducerFailure::Definite(stop)
         }

@@ -4,7 +4,7 @@
 pub const BEGIN_ANEW: &str = walbraid_schemas::RECREATE_STREAM;
 
 /// The hint for a publisher that has no free walsender.
-pub const FREE_A_WALSENDER: &str = walbraid_wire::FREE_A_WALSENDER;
+pub(crate) const FREE_A_WALSENDER: &str = walbraid_wire::FREE_A_WALSENDER;
 
 /// The hint for publications with different column lists for one table.
 pub(crate) const ONE_LIST: &str =

@@ -13,8 +13,8 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod command;
 pub mod claim;
+pub mod command;
 pub mod config;
 pub mod error;
 pub mod hints;
@@ -22,28 +22,26 @@ pub mod log;
 pub mod metrics;
 pub mod pipeline;
 pub mod retry;
-pub mod table_sync;
 pub mod source;
 pub mod stream;
+pub mod table_sync;
 pub mod writer;
 
 pub use command::check::identity_findings;
 pub use command::inspect;
 pub use command::join;
-pub use command::setup::{
-    drop_subjects, first_heartbeat, first_heartbeat_with_options, log_start, reach_registry,
-    register_envelope,
-};
-pub use config::{Config, Options};
-pub use pipeline::{run, run_with_options, run_with_readiness};
-pub use table_sync::describe_tables;
+pub use command::setup::{first_heartbeat, log_start, register_envelope};
+pub use config::ProducerConfig;
+pub use pipeline::run;
 pub use source::ddl::audit::{complete_shadow, read_catalog_version};
 pub use source::ddl::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, PRODUCER_APPLICATION_NAME, REMOVE_CAPTURE,
     REPLICA_IDENTITIES, SLOTS_OF_DATABASE, WHOLE_ROW_TABLES, capture_script, capture_status,
     record_standby_slot,
 };
+pub use source::failover::enable_failover;
+pub(crate) use source::failover::failover_findings;
 pub use source::failover::protection::{FailoverProtection, FailoverState};
-pub use source::failover::{enable_failover, failover_findings};
 pub use source::inventory::{take_inventory, take_inventory_or_stop};
 pub use source::sequences::{PublishedSequence, published_sequences};
+pub use table_sync::describe_tables;

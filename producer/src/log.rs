@@ -1,13 +1,13 @@
 //! Reads and writes the topic, and registers schemas.
 
 pub mod backlog;
-pub mod claim_copy;
+pub(crate) mod claim_copy;
 pub mod distance;
-pub mod earlier_copies;
-pub mod earlier_ids;
+pub(crate) mod earlier_copies;
+pub(crate) mod earlier_ids;
 pub mod flight;
 pub mod growth;
-pub mod last_claim;
+pub(crate) mod last_claim;
 pub mod notice;
 pub mod owner;
 pub mod properties;

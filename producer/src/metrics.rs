@@ -18,6 +18,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+use walbraid_schemas::process::sample::PipelineSample;
 use walbraid_schemas::{Lsn, metric_set};
 
 use crate::metrics::latency::LinkLatency;
@@ -151,6 +152,15 @@ impl ProducerMetrics {
 
     pub(crate) fn is_in_state(&self, state: ProducerState) -> bool {
         self.state.get_or_create(&StateLabel { state }).get() == 1
+    }
+
+    pub(crate) fn sample(&self) -> PipelineSample {
+        PipelineSample {
+            is_ready: self.is_ready(),
+            transactions: self.transactions.get(),
+            lag_bytes: self.lag_bytes.get(),
+            ..PipelineSample::default()
+        }
     }
 
     pub(crate) fn is_ready(&self) -> bool {

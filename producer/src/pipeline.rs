@@ -20,20 +20,20 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
 use walbraid_schemas::process::backoff::Attempts;
+use walbraid_schemas::process::sample::PipelineSample;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::claim::plan::ClaimPlan;
 use crate::claim::session::{self, TopicFacts, WalsenderSession};
 use crate::claim::steps::{AcknowledgedClaim, ClaimPreflight, ClaimSteps, PlacedClaim};
 use crate::claim::{lanes, recheck};
-use crate::config::{Config, Options};
+use crate::config::ProducerConfig;
 use crate::error::{self, ProducerFailure};
 use crate::log::earlier_ids::EarlierIdReader;
 use crate::log::growth;
 use crate::log::topic::Topic;
 use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::retry::{self, RetryLog};
-use crate::table_sync::TableCopier;
 use crate::source::failover::monitor::watch_protection;
 use crate::source::slot_reader::CatchUpPolicy;
 use crate::source::two_phase::{SettledClaim, TwoPhaseDecoding};
@@ -43,47 +43,27 @@ use crate::stream::run::{
     SchemaState, SeenTableNames,
 };
 use crate::stream::spool::{self, SpoolSet};
+use crate::table_sync::TableCopier;
 use crate::writer::confirm::Confirmer;
 use crate::writer::lane_writer::{ClaimedLanes, ClaimedLanesStart};
 use crate::writer::schema_copies::RepeatLimits;
 
-/// Makes the producer's metrics known to `registry`, and returns what carries the slot's
-/// transactions into the lane until the shutdown, or until a person must act.
+/// Registers the producer's metrics. Returns the producer, which runs until the shutdown or until a
+/// person must act, and a function that samples its state.
 pub fn run(
-    config: Config,
-    registry: &mut prometheus_client::registry::Registry,
-    shutdown: CancellationToken,
-) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
-    run_with_options(config, Options::default(), registry, shutdown)
-}
-
-/// Like [`run`], with optional settings.
-pub fn run_with_options(
-    config: Config,
-    options: Options,
-    registry: &mut prometheus_client::registry::Registry,
-    shutdown: CancellationToken,
-) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
-    run_with_readiness(config, options, registry, shutdown).0
-}
-
-/// Like [`run_with_options`]. The returned function tells whether it streams or stands by.
-pub fn run_with_readiness(
-    config: Config,
-    options: Options,
+    config: ProducerConfig,
     registry: &mut prometheus_client::registry::Registry,
     shutdown: CancellationToken,
 ) -> (
     impl Future<Output = Result<(), Stop>> + Send + use<>,
-    impl Fn() -> bool + use<>,
+    impl Fn() -> PipelineSample + use<>,
 ) {
     let metrics = ProducerMetrics::register(registry, &config.stream);
     let observed = metrics.clone();
     let backoff = Attempts::new(config.intervals.retry_backoff_max_ms);
     let mut producer = Producer {
-        catch_up: CatchUpPolicy::new(options.catch_up_bytes),
+        catch_up: CatchUpPolicy::new(config.catch_up_bytes),
         config,
-        options,
         metrics,
         shutdown,
         backoff,
@@ -114,7 +94,7 @@ pub fn run_with_readiness(
         producer.metrics.set_state(ProducerState::Stopped);
         ended
     });
-    (on_worker(work), move || observed.is_ready())
+    (on_worker(work), move || observed.sample())
 }
 
 /// Runs `work` on a worker thread of the runtime, which waits for sockets itself: a thread that
@@ -134,8 +114,7 @@ async fn on_worker<T: Send + 'static>(work: impl Future<Output = T> + Send + 'st
 }
 
 struct Producer {
-    config: Config,
-    options: Options,
+    config: ProducerConfig,
     metrics: ProducerMetrics,
     shutdown: CancellationToken,
     backoff: Attempts,
@@ -170,7 +149,7 @@ impl Producer {
         loop {
             let ended = match self.one_claim().await {
                 Err(ProducerFailure::Definite(stop))
-                    if self.options.standby && stop.kind == StopKind::SlotInUse =>
+                    if self.config.standby && stop.kind == StopKind::SlotInUse =>
                 {
                     self.copier = TableCopier::default();
                     let free = standby::until_free(&self.config, &self.metrics, stop);
@@ -187,9 +166,7 @@ impl Producer {
                     continue;
                 }
                 Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
-                Err(
-                    ProducerFailure::Definite(stop),
-                ) => {
+                Err(ProducerFailure::Definite(stop)) => {
                     return Err(stop);
                 }
                 Err(ProducerFailure::Transient(cause, stop)) => (cause, stop),
@@ -230,7 +207,7 @@ impl Producer {
         let ended = self.hold_slot(&preflight, &mut claimed).await;
         self.has_stale_ids |= preflight.registry.has_stale_ids();
         let mut ended = self.second_look(Some(&preflight.topic), ended).await;
-        if self.options.needs_messages {
+        if self.config.needs_messages {
             ended = ended.map_err(message::forbid_omission);
         }
         self.settled = match (&ended, &claimed) {
@@ -280,7 +257,6 @@ impl Producer {
     fn steps(&self) -> ClaimSteps<'_> {
         ClaimSteps {
             config: &self.config,
-            options: &self.options,
             metrics: &self.metrics,
             shutdown: &self.shutdown,
         }
@@ -290,7 +266,7 @@ impl Producer {
         if self.config.publisher.may_come_early() {
             spool::probe(&self.config.limits.spool_directory).await?;
         }
-        self.steps().preflight(&self.options.registry).await
+        self.steps().preflight().await
     }
 
     /// Takes the slot, claims the lane, finds the slot's place in the log, and carries from there.
@@ -352,7 +328,7 @@ impl Producer {
     /// `config` has the publications of the plan.
     async fn hold_slot_with(
         &mut self,
-        config: &Config,
+        config: &ProducerConfig,
         plan: Option<ClaimPlan>,
         preflight: &ClaimPreflight,
         claimed: &mut Option<AcknowledgedClaim>,
@@ -451,17 +427,17 @@ impl Producer {
             }
             None => BTreeMap::from([(self.config.kafka.lane, before.offsets.clone())]),
         };
-        (!self.has_stale_ids && !self.options.serves_export)
+        (!self.has_stale_ids && !self.config.serves_export)
             .then(|| EarlierIdReader::new(Arc::clone(reader), before.incarnation, lanes))
     }
 
     /// Reads the key with which the claim verifies schema changes.
     async fn start_ddl(&self) -> Result<DdlState, ProducerFailure> {
-        if !self.options.replicates_ddl {
+        if !self.config.replicates_ddl {
             return Ok(DdlState::default());
         }
         let key = ddl::read_key(&self.config.publisher, self.omits_messages).await?;
-        Ok(DdlState::new(key, self.options.drift_interval_ms))
+        Ok(DdlState::new(key, self.config.drift_interval_ms))
     }
 
     /// What is known of the log before the slot is taken.
@@ -511,7 +487,7 @@ impl Producer {
         let retention_ms = topic.retention_ms.unwrap_or(self.config.kafka.retention_ms);
         let limits = RepeatLimits::new(retention_ms, topic.retention_bytes.unwrap_or(-1));
         ClaimedLanes::new(ClaimedLanesStart {
-            repeat_limits: self.config.registry.urls.is_empty().then_some(limits),
+            repeat_limits: self.config.kafka.registry.urls.is_empty().then_some(limits),
             record_bytes_max: preflight.topic.record_bytes_max(&self.config.limits),
             config: writer_config,
             lanes,
@@ -527,14 +503,14 @@ impl Producer {
 
     fn replication_loop<'a>(
         &self,
-        config: &'a Config,
+        config: &'a ProducerConfig,
         preflight: &ClaimPreflight,
         session: &WalsenderSession,
         (lane, routing, ddl): (ClaimedLanes, Option<RoutingState>, DdlState),
         names: &'a mut SeenTableNames,
         schemas: SchemaState,
     ) -> ReplicationLoop<'a> {
-        let Config {
+        let ProducerConfig {
             publisher,
             limits,
             intervals,
@@ -555,8 +531,8 @@ impl Producer {
             until: is_temporary.then_some(session.timelines.wal_end),
             forbids_streaming: self.forbids_streaming,
             local_origin_only: publisher.local_origin_only,
-            replicates_sequences: self.options.replicates_sequences,
-            serves_export: self.options.serves_export,
+            replicates_sequences: self.config.replicates_sequences,
+            serves_export: self.config.serves_export,
             inventory_request: Arc::clone(&self.inventory_request),
             silence: Duration::from_millis(silence_ms.max(intervals.receive_timeout_ms)),
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,
@@ -571,7 +547,7 @@ impl Producer {
                 Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),
                 None => Encoder::new(preflight.topic.record_bytes_max(limits)),
             }
-            .with_change_lsns(self.options.serves_export),
+            .with_change_lsns(self.config.serves_export),
             routing,
             ddl,
             spools: SpoolSet::new(limits),

@@ -76,7 +76,7 @@ impl TableCopier {
         {
             return self;
         }
-        let (config, settings) = (steps.config, &steps.options.snapshot);
+        let (config, settings) = (steps.config, &steps.config.snapshot);
         let mut task = JoinSet::new();
         task.spawn(service::run(Arc::new(CopierContext {
             history: history.clone(),
@@ -90,7 +90,7 @@ impl TableCopier {
             throttle: CopyThrottle::new(settings.max_bytes_per_second),
             confirmed,
             inventory_request,
-            serves_export: steps.options.serves_export,
+            serves_export: steps.config.serves_export,
             metrics: steps.metrics.clone(),
         })));
         Self(Some((history, task)))

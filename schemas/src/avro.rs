@@ -1,7 +1,7 @@
 //! Avro's encodings and names, and Confluent's framing of a datum.
 
-pub mod names;
+pub(crate) mod datum;
 pub mod fingerprint;
 pub mod frame;
-pub(crate) mod datum;
+pub mod names;
 pub(crate) mod varint;

@@ -134,9 +134,9 @@
 //! 18. *The mirrored topic.* Offsets are shifted in either direction, and records or whole ranges
 //!     appear twice. Claim numbers keep their order, and a repeated claim is recognized by its id.
 
-pub mod merge;
 mod claims;
 mod coverage;
+pub mod merge;
 mod position;
 mod reader;
 mod refusal;

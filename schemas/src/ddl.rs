@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::access::{
-    AccessChange, AccessRules, ObjectComment, ObjectPart, RoleGrant, RuleChange,
-};
-pub use self::coverage::{PublicationCoverage, PublicationMove};
+pub(crate) use self::access::ObjectComment;
+pub use self::access::{AccessChange, AccessRules, ObjectPart, RoleGrant, RuleChange};
+pub(crate) use self::coverage::PublicationCoverage;
+pub use self::coverage::PublicationMove;
 use crate::envelope::{Change, LinkKind, Part};
-use crate::inventory::TableName;
 use crate::error::{Stop, StopKind};
+use crate::inventory::TableName;
 use crate::schema_map::OnPublisher;
 pub use crate::sql::object_name::CAPTURE_SCHEMA;
 
@@ -124,7 +124,7 @@ pub struct ChangeSubject {
     pub coverage: Vec<PublicationCoverage>,
     /// Those that covered it before the command. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
-    pub former_coverage: Vec<PublicationCoverage>,
+    pub(crate) former_coverage: Vec<PublicationCoverage>,
     /// The table under whose name its rows are published.
     #[serde(skip_serializing_if = "is_default")]
     pub target: Option<TableName>,
@@ -203,7 +203,7 @@ pub struct ObjectDescription {
     /// Why it is here.
     pub reason: DescriptionReason,
     /// The name of its kind.
-    #[serde(with = "object_kind")]
+    #[serde(deserialize_with = "object_kind::deserialize")]
     pub kind: String,
     /// Its address on the publisher.
     pub address: ObjectAddress,

@@ -11,15 +11,15 @@
 //! Invariants: decoding consumes every byte or rejects the record. It copies no rows; they share
 //! the payload's allocation. PostgreSQL's unsigned numbers (LSN, xid) are Avro `long`s.
 
-pub mod sequences;
-pub mod schema_copy;
-pub mod fragments;
+mod change_datum;
 pub mod change_lsns;
+mod codec;
+pub mod fragments;
 pub mod headers;
 pub mod lanes;
-mod change_datum;
-mod codec;
 mod reader;
+pub mod schema_copy;
+pub mod sequences;
 mod version;
 mod writer;
 
@@ -33,9 +33,9 @@ pub use codec::{
 pub use version::{Version, decode};
 
 pub use crate::avro::datum::DecodeError;
+use crate::error::Notice;
 use crate::incarnation::Incarnation;
 use crate::lsn::Lsn;
-use crate::error::Notice;
 
 /// `claim_offset` of a record that was written under no claim (setup's first heartbeat), and of
 /// a claim itself, whose own offset is not known when it is written.

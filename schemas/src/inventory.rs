@@ -6,17 +6,18 @@
 //! starts with a whole inventory, so the producer stores nothing and a missed one loses nothing
 //! lasting. Later ones are usually written as an [`InventoryDelta`].
 
-pub mod mark_cause;
 mod chunk;
 mod column;
 mod delta;
 mod difference;
+pub mod mark_cause;
 mod trail;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use chunk::{HEADER, InventoryUpdate, Reassembler, chunks};
-pub use column::{ALTERED, COLUMN_KIND, ColumnHistory, MemberColumn};
+pub(crate) use column::ALTERED;
+pub use column::{COLUMN_KIND, ColumnHistory, MemberColumn};
 pub use delta::{InventoryDelta, InventoryScope};
 pub use difference::{Difference, Remedy, differences};
 pub use trail::TableTrail;
@@ -110,7 +111,7 @@ impl Inventory {
 
     /// Whether the topic has a schema change for every command that fired the event triggers
     /// between this inventory and `next`.
-    pub fn is_captured_until(&self, next: &Self) -> bool {
+    pub(crate) fn is_captured_until(&self, next: &Self) -> bool {
         self.capture != 0 && self.capture == next.capture && self.publications == next.publications
     }
 

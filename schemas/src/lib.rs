@@ -9,27 +9,26 @@
 
 pub mod avro;
 pub mod chain;
-pub mod process;
-pub mod sql;
 pub mod ddl;
 pub mod envelope;
+pub mod error;
 pub mod incarnation;
 pub mod inventory;
 pub mod lsn;
-pub mod error;
-pub mod recent;
+pub mod process;
 pub mod row;
 pub mod schema_map;
-pub mod table_sync;
+pub mod sql;
 pub mod table;
+pub mod table_sync;
 pub mod text;
 
 pub use envelope::{
     Body, Change, Claim, Envelope, Fragment, Heartbeat, LinkKind, OldKind, OldTuple, Origin, Part,
     TableRef,
 };
+pub use error::{Notice, RECREATE_STREAM, Stop, StopKind};
 pub use incarnation::Incarnation;
 pub use lsn::Lsn;
-pub use error::{Notice, RECREATE_STREAM, Stop, StopKind};
 pub use row::Value;
 pub use table::{Carrier, Column, Identity, Table};

@@ -1,5 +1,11 @@
 //! What the producer, the consumer and the exporter each need in order to run.
 
-pub mod registry;
-pub(crate) mod metric_set;
 pub mod backoff;
+pub(crate) mod metric_set;
+pub mod sample;
+pub mod shell;
+
+use std::num::NonZeroUsize;
+
+/// The size of each cache that has an entry for each table.
+pub const CACHED_TABLES_MAX: NonZeroUsize = NonZeroUsize::new(20_000).unwrap();

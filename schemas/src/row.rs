@@ -12,10 +12,10 @@ pub(crate) mod value;
 
 use bytes::BufMut;
 
+use crate::avro::varint;
+pub use crate::row::value::Value;
 use crate::table::{Carrier, Column, Table};
 use crate::text::{self, TextError};
-pub use crate::row::value::Value;
-use crate::avro::varint;
 
 pub(crate) const NULL_BRANCH: i64 = 0;
 pub(crate) const VALUE_BRANCH: i64 = 1;
@@ -26,7 +26,7 @@ const NOT_SENT: i64 = 1;
 /// A value cannot be written under this carrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the value does not fit carrier {carrier:?}")]
-pub struct WriteError {
+pub(crate) struct WriteError {
     /// The carrier.
     pub carrier: Carrier,
 }

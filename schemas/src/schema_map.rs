@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-pub use self::stream_names::StreamNames;
+pub(crate) use self::stream_names::StreamNames;
 use crate::error::{Stop, StopKind};
 use crate::sql::object_name::{CAPTURE_SCHEMA, TableName};
 
@@ -29,7 +29,7 @@ pub struct SchemaMap {
 
 /// Why entries are not a valid [`SchemaMap`].
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum SchemaMapError {
+pub(crate) enum SchemaMapError {
     /// The entry is not two names around an equals sign.
     #[error("entry '{0}' is not of the form SOURCE=TARGET")]
     Malformed(String),

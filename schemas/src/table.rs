@@ -11,7 +11,7 @@
 mod avro;
 pub mod facts;
 
-pub use avro::SchemaError;
+pub(crate) use avro::SchemaError;
 
 /// A published table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

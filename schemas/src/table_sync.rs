@@ -3,13 +3,15 @@
 //! The control topic holds [`Message`]s, which every process folds into the same [`Ledger`]. The
 //! snapshot topic holds the rows as [`Chunk`]s. Neither is part of the chain.
 
-pub mod settings;
 pub mod binary;
 mod chunk;
 mod json;
 mod ledger;
 mod message;
+pub mod settings;
 
-pub use chunk::{Chunk, ChunkHeader, DamagedChunk, Joiner, PieceKey};
+pub(crate) use chunk::DamagedChunk;
+pub use chunk::{Chunk, ChunkHeader, Joiner, PieceKey};
 pub use ledger::{Entry, Ledger};
-pub use message::{CopyFailure, FailureKind, Id, Manifest, Message, Span, TableCopy};
+pub(crate) use message::Span;
+pub use message::{CopyFailure, FailureKind, Id, Manifest, Message, TableCopy};

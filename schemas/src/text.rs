@@ -12,6 +12,7 @@
 pub mod escape;
 pub mod float;
 pub mod input;
+pub mod number;
 pub mod temporal;
 
 use std::fmt::Write as _;
@@ -24,13 +25,13 @@ use crate::row::value::Value;
 /// The text is not what PostgreSQL writes for this type. Holds no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid text form of type {carrier}")]
-pub struct TextError {
+pub(crate) struct TextError {
     /// What it should have been.
     pub carrier: &'static str,
 }
 
 /// `t` or `f`.
-pub fn parse_bool(text: &[u8]) -> Result<bool, TextError> {
+pub(crate) fn parse_bool(text: &[u8]) -> Result<bool, TextError> {
     match text {
         b"t" => Ok(true),
         b"f" => Ok(false),
@@ -39,7 +40,7 @@ pub fn parse_bool(text: &[u8]) -> Result<bool, TextError> {
 }
 
 /// Decimal, with a minus sign where there is one.
-pub fn parse_int(text: &[u8]) -> Result<i64, TextError> {
+pub(crate) fn parse_int(text: &[u8]) -> Result<i64, TextError> {
     let refused = TextError { carrier: "integer" };
     if text.first() == Some(&b'+') {
         return Err(refused);
@@ -75,7 +76,7 @@ where
 }
 
 /// Any text.
-pub fn parse_utf8(text: &[u8]) -> Result<&str, TextError> {
+pub(crate) fn parse_utf8(text: &[u8]) -> Result<&str, TextError> {
     std::str::from_utf8(text).map_err(|_| TextError {
         carrier: "text in UTF-8",
     })

@@ -6,7 +6,6 @@
 
 pub(crate) mod access;
 mod backlog;
-mod table_sync;
 pub(crate) mod ddl;
 mod delay;
 mod differences;
@@ -18,6 +17,7 @@ mod routing;
 mod schema_map;
 mod sequences;
 mod size;
+mod table_sync;
 mod write_gate;
 
 use std::collections::HashSet;
@@ -48,6 +48,11 @@ const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
 
 /// Checks everything. Also returns whether the stream is set up.
 pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
+    if let Some(outdated) = Box::pin(find_outdated_schema(config)).await {
+        let mut config = config.clone();
+        config.sides.subscriber = false;
+        return Box::pin(examine_sides(&config, Some(outdated), None)).await;
+    }
     let inquiry = PhaseInquiry::new(config, StreamCommand::Diagnose);
     let phase = inquiry.connect_and_read().await;
     let of_phase = lifecycle::report_phase(&phase, &config.stream);
@@ -76,6 +81,14 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
     }
 }
 
+/// Nothing else can be checked on such a subscriber. Other checks report one that cannot be read.
+async fn find_outdated_schema(config: &Config) -> Option<Finding> {
+    let session = session::subscriber_of_any_version(config, "walbraid check")
+        .await
+        .ok()?;
+    trust::check_schema(&session).await.ok()?
+}
+
 /// Checks the configured sides. `note` says why one of them is left out.
 async fn examine_sides(
     config: &Config,
@@ -91,7 +104,7 @@ async fn examine_sides(
             findings.extend(Box::pin(check_failover(config)).await);
             findings.extend(Box::pin(check_gaps(config)).await);
         }
-        if config.producer_options.catch_up_bytes > 0 {
+        if config.producer.catch_up_bytes > 0 {
             findings.extend(Box::pin(inspect::file_limit_finding(&producer.publisher)).await);
         }
         findings.extend(routing::findings(config).await);
@@ -285,8 +298,6 @@ async fn subscriber(
     if set_up == SetUp::Yes {
         *probe = Some(differences::start_probe(config, &session).await);
         findings.extend(marks::findings(config, &session).await);
-        // Other checks report a schema that cannot be read.
-        findings.extend(trust::check_schema(&session).await.ok().flatten());
         if let Ok(Some(stop)) = location::find_copy(&session, &config.stream).await {
             findings.push(warn_of("subscriber: location", stop));
         }
@@ -318,7 +329,7 @@ async fn subscriber(
         findings
             .extend(Box::pin(full_identity::check_old_rows(config, &publisher, &session)).await);
         // Before a stream is there, nobody switches to its subscriber.
-        if set_up == SetUp::Yes && !is_two_way(&config.consumer_options) {
+        if set_up == SetUp::Yes && !is_two_way(&config.consumer.replication) {
             match tables::sequences(config, &publisher, &session).await {
                 Ok(lagging) => findings.extend(lagging),
                 Err(stop) => findings.push(Finding::error("subscriber: sequences", stop)),
@@ -356,8 +367,9 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
 /// Where slot and log meet, unless a producer has seen to that already.
 async fn standing(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: slot in the log";
-    let producer = fan_out::producer_config(config).await;
-    match slot_position::look(&producer, &resume::producer_options(config)).await {
+    let mut producer = fan_out::producer_config(config).await;
+    resume::allow_resuming(&mut producer, config);
+    match slot_position::look(&producer).await {
         Ok(stop) => Finding::of(SUBJECT, stop),
         Err(cause) => unchecked(SUBJECT, &cause),
     }

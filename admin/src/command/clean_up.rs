@@ -20,7 +20,7 @@ use crate::operator::options::{SqlServer, TeardownArgs};
 use crate::servers::session;
 use crate::servers::write_gate::departure::DepartureMark;
 use crate::stream::export::read_status;
-use crate::text::shell_word;
+use walbraid_schemas::process::shell::shell_word;
 
 const APPLICATION: &str = "walbraid teardown";
 const LIST_EXTENSION: &str = "moved-exports.json";

@@ -64,7 +64,7 @@ const LOCKED: &str = "an open or prepared transaction holds an exclusive lock on
     table. \"walbraid doctor\" names it.";
 
 /// Shows the result of the comparison of rows.
-pub type ShowRows<'a> = &'a dyn Fn(&VerifyReport<'_>, &VerifyArgs);
+pub(crate) type ShowRows<'a> = &'a dyn Fn(&VerifyReport<'_>, &VerifyArgs);
 
 /// How the subscriber's sequences and materialized views are treated.
 #[derive(Clone, Copy, Eq, PartialEq)]

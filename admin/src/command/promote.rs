@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 use walbraid_consumer::pipeline::sole::{EndedCopy, SoleConsumer};
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::log::release::{ApplyLimit, ReadingEnd, ReleaseRule};
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::store::promotions::{self, AppliedHistory};
 use walbraid_subscriber::store::streams::StreamEnd;
 use walbraid_subscriber::store::switches;
@@ -71,7 +71,7 @@ pub async fn promote(
     operator: &dyn Operator,
     report: &mut PromotionReport,
 ) -> Result<(), Stop> {
-    if config.consumer_options.may_be_two_way() {
+    if config.consumer.replication.may_be_two_way() {
         return Err(
             Stop::new(StopKind::Usage, "cannot promote a node of a two-way stream")
                 .detail("Every node takes writes already.")
@@ -142,8 +142,7 @@ impl PromoteCommand<'_> {
         }
         let config = &self.stream.config;
         let metrics = Metrics::new(name, &mut Default::default());
-        let mut consumer =
-            SoleConsumer::open(&config.consumer, &config.consumer_options, metrics).await?;
+        let mut consumer = SoleConsumer::open(&config.consumer, metrics).await?;
         consumer.fence_lanes(StreamEnd::Promoted).await?;
         self.operator
             .report("fenced    no consumer can apply the publisher's changes any more");
@@ -307,7 +306,7 @@ impl PromoteCommand<'_> {
         let views = ViewList::of_subscriber(sql, &scope.relations, &scope.foreign).await?;
         let copies = report.history.is_some().then_some(copies);
         found.extend(obstacles::find_stored(stream, (&scope, &views), copies).await?);
-        let excluded = &config.consumer_options.exclude_tables;
+        let excluded = &config.consumer.replication.exclude_tables;
         if !excluded.is_empty() {
             let patterns = Vec::from_iter(excluded.iter().map(ToString::to_string)).join(", ");
             operator.report(&format!(
@@ -315,7 +314,7 @@ impl PromoteCommand<'_> {
                  {patterns}"
             ));
         }
-        if !stream.config.consumer_options.replicates_ddl {
+        if !stream.config.consumer.replication.replicates_ddl {
             operator.report(
                 "note      DDL is not replicated, so the schema is as you last changed it here",
             );

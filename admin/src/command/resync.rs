@@ -6,10 +6,9 @@ mod export;
 
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::marks;
-use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 
 use crate::command::schema::restore::{self, SchemaRestorer};
@@ -18,11 +17,11 @@ use crate::operator::options::{ResyncArgs, SqlServer};
 use crate::operator::{Operator, confirm};
 use crate::schema::row_loss::RowLoss;
 use crate::schema::writers::{self, SharedTable};
-use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::published::{explain_publisher_name, locate_tables};
 use crate::servers::publisher::capture::{self, CAPTURE_NAME};
 use crate::servers::session::{self, Session};
 use crate::servers::subscriber::location;
+use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::write_gate::WriteGate;
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::stream::recovery::{self, RecoveryAction, export_loss};
@@ -84,7 +83,8 @@ pub async fn request_copies(
     consequences.extend(end.map(describe_discarded));
     consequences.extend(
         config
-            .consumer_options
+            .consumer
+            .replication
             .is_delayed()
             .then(|| DELAYED.to_owned()),
     );
@@ -118,10 +118,6 @@ pub async fn request_copies(
     }
     if is_whole {
         repair_capture(config, operator).await?;
-    }
-    if !marks::is_available(&subscriber).await? {
-        let upgraded = schema::install(&subscriber).await;
-        upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
     }
     copy_targets::create_side_topics(config).await?;
     if let Some(action) = recovery {

@@ -35,7 +35,6 @@
 mod before;
 mod clocks;
 mod clone;
-mod table_sync;
 mod create_schema;
 mod ddl;
 mod export;
@@ -47,6 +46,7 @@ mod relocation;
 pub(crate) mod reversal;
 mod schema_start;
 mod source;
+mod table_sync;
 mod tracking;
 
 use tokio::sync::OnceCell;
@@ -70,12 +70,14 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::{SchemaExtent, SetupArgs};
 use crate::operator::signals::Interrupts;
-use crate::servers::table_sync::copied;
 use crate::servers::extensions::{self, jobs};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::resume;
 use crate::servers::stream_slot;
-use crate::servers::subscriber::{conflicts, fan_out, marks, statistics, has_foreign_schema, refuse_foreign_schema};
+use crate::servers::subscriber::{
+    conflicts, fan_out, has_foreign_schema, marks, refuse_foreign_schema, statistics,
+};
+use crate::servers::table_sync::copied;
 use crate::stream::export::refuse_sealed_export;
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand};
 use crate::text::append_sentence;
@@ -343,7 +345,10 @@ impl SetupRun<'_> {
     }
 
     async fn install(&self, made: &mut SetupProgress) -> Result<(), Stop> {
-        let installed = schema::install(self.subscriber).await?;
+        let mut installed = schema::install(self.subscriber).await?;
+        if self.subscriber.has_upgraded {
+            installed = Installed::Upgraded;
+        }
         made.say(
             installed != Installed::Found,
             match installed {
@@ -407,12 +412,11 @@ impl SetupRun<'_> {
         if self.copy.is_some() {
             walbraid_subscriber::conflicts::mark_copied(self.subscriber, &stream.name).await?;
         }
-        walbraid_subscriber::marks::set_baseline(self.subscriber, &stream.name, inventory)
-            .await?;
+        walbraid_subscriber::marks::set_baseline(self.subscriber, &stream.name, inventory).await?;
         if self.is_reversal {
             // The registry must not refuse the first record, when the cutover cannot go back.
-            let (producer, options) = (&self.config.producer, &self.config.producer_options);
-            return walbraid_producer::register_envelope(producer, options).await;
+            let producer = &self.config.producer;
+            return walbraid_producer::register_envelope(producer).await;
         }
         self.make_ready(&stream, made).await?;
         if self.copy.is_some() {
@@ -465,8 +469,8 @@ impl SetupRun<'_> {
         self.require_anchor(stream).await?;
         let is_new = Box::pin(self.start_empty_topic(stream, made)).await?;
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
-        let (producer, options) = (&self.config.producer, &self.config.producer_options);
-        if growth::add_lanes(producer, options, stream.incarnation).await? {
+        let producer = &self.config.producer;
+        if growth::add_lanes(producer, stream.incarnation).await? {
             let (lanes, name) = (kafka.partitions, &kafka.topic);
             made.say(
                 true,
@@ -493,12 +497,12 @@ impl SetupRun<'_> {
                 _ => stop.hint(BEGIN_ANEW),
             })?;
         made.say(false, &format!("slot \"{}\"", stream.slot));
-        let options = resume::producer_options(self.config);
         let mut producer = fan_out::producer_config(self.config).await;
+        resume::allow_resuming(&mut producer, self.config);
         if producer.stream == self.config.stream {
             producer.stream = Box::pin(self.find_producer_stream()).await?;
         }
-        if let Some(stop) = slot_position::look(&producer, &options).await? {
+        if let Some(stop) = slot_position::look(&producer).await? {
             return Err(stop);
         }
         Box::pin(self.follow_topic(stream, is_new, made)).await?;

@@ -8,21 +8,24 @@
 //! This module reads the servers. `lane` and `verdict` judge the answers, and `report`
 //! holds the result.
 
-pub mod table_sync;
 mod departure;
 mod drift;
+mod durations;
 pub mod export;
 pub mod failover;
 pub mod health;
+mod json;
 pub mod lane;
 pub mod marks;
 mod prepared;
+mod readers;
 pub mod report;
 pub mod retention;
 mod silence;
-pub mod stages;
+pub(crate) mod stages;
 mod stall_cause;
 pub mod standby;
+pub mod table_sync;
 pub mod verdict;
 
 use std::time::SystemTime;
@@ -30,9 +33,9 @@ use std::time::SystemTime;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
-use walbraid_reader::config::LaneOrder;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::config::LaneOrder;
 use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
@@ -45,7 +48,6 @@ use crate::config::Config;
 use crate::schema::ddl::reports;
 use crate::schema::ddl::running::RunningSchemaChange;
 use crate::schema::drift::is_watched;
-use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::extensions::jobs::JobTable;
 use crate::servers::publisher::coverage::EmptyPublications;
 use crate::servers::publisher::relations::gaps::RowGap;
@@ -54,6 +56,7 @@ use crate::servers::startup::refusal;
 use crate::servers::stream_slot;
 use crate::servers::subscriber::scrub::ScrubReport;
 use crate::servers::subscriber::{location, progress};
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::write_gate::read_closure;
 use crate::stream::export::correct_slot_hint;
 use crate::stream::lifecycle::{self, PhaseInquiry, StreamCommand, StreamPhase};
@@ -70,7 +73,7 @@ use stall_cause::StallFacts;
 use standby::StandbyReport;
 
 /// What the publisher says.
-pub struct PublisherStatus {
+pub(crate) struct PublisherStatus {
     pub lsn: Lsn,
     pub now: SystemTime,
     pub prepared: Vec<OnPublisher>,
@@ -124,7 +127,7 @@ pub async fn read_report(config: &Config, is_thorough: bool) -> Result<StreamRep
     let limits = Box::pin(RetentionReport::read_limits(config, report.ends.is_ok()));
     let (mut retention, ()) = tokio::join!(limits, Box::pin(report.read_lanes_and_lags()));
     if let Some(retention) = &mut retention {
-        Box::pin(retention.measure_readers(&report, is_thorough)).await;
+        Box::pin(readers::measure_readers(retention, &report, is_thorough)).await;
     }
     report.retention = retention;
     Ok(report)
@@ -303,7 +306,7 @@ impl<'a> StreamReport<'a> {
             link_lsn: end.and_then(|end| end.link_lsn),
             notice,
             passed_commit_time: None,
-            delay: self.config.consumer_options.delay,
+            delay: self.config.consumer.replication.delay,
             next_commit_time: None,
             confirmed_lsn: state.slot.as_ref().and_then(SlotState::confirmed_lsn),
             publisher: publisher.map(|one| (one.lsn, one.now)),
@@ -449,9 +452,9 @@ async fn ask_export(config: &Config) -> Result<Option<ExportReport>, Stop> {
 /// Why the registry cannot be used, if it cannot.
 async fn unreachable_registry(config: &Config) -> Option<Stop> {
     let mut config = config.clone();
-    let producer = &mut config.producer;
-    let patience_ms = lane::count_millis(refusal::PATIENCE);
-    producer.registry.timeout_ms = producer.registry.timeout_ms.min(patience_ms);
+    let registry = &mut config.producer.kafka.registry;
+    let patience_ms = durations::count_millis(refusal::PATIENCE);
+    registry.timeout_ms = registry.timeout_ms.min(patience_ms);
     config.reach_registry().await.err()
 }
 

@@ -30,7 +30,7 @@ mod way_back;
 
 use walbraid_consumer::table_sync;
 use walbraid_kafka::table_sync::{Roster, SideTopics, TopicRemoval};
-use walbraid_producer::config::Kafka;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -235,7 +235,7 @@ async fn remove_from(
             Box::pin(readers::note_readers(config, &subscriber, &stream, report)).await?;
         }
         if ready {
-            report.note_group(&config.consumer.group_id());
+            report.note_group(&config.consumer.kafka.group_id.clone());
         }
         warn_of_missing_keys(&subscriber, &stream).await?;
         jobs::warn_of_paused(&subscriber, &stream.name).await?;
@@ -357,7 +357,7 @@ async fn remove_shared(
 
 /// Deletes the topic if setup created it and Kafka permits that.
 async fn remove_main_topic(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     was_created: bool,
     mut has_records: bool,
     report: &mut TeardownReport,
@@ -402,7 +402,7 @@ enum TopicOwnership {
     Nobodys,
 }
 
-async fn whose_log(kafka: &Kafka, stream: &Stream) -> Result<TopicOwnership, Stop> {
+async fn whose_log(kafka: &TopicConfig, stream: &Stream) -> Result<TopicOwnership, Stop> {
     if topic::find(kafka).await?.is_none() {
         return Ok(TopicOwnership::Nobodys);
     }

@@ -1,9 +1,9 @@
 //! `walbraid verify`: compares the published tables of both servers at one point of the stream.
 //!
-//! `align` opens two matching snapshots, `plan` builds each table's SQL, `compare` finds the rows
-//! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
-//! neither keys nor collations matter. `record` and `earlier` store the result, and [`scrub`]
-//! repeats the comparison in the background.
+//! `align` opens two matching snapshots, `planner` builds each table's SQL, `compare` finds the
+//! rows that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted,
+//! so neither keys nor collations matter. `record` and `earlier` store the result, and
+//! [`scrub`] repeats the comparison in the background.
 
 mod accounting;
 mod align;
@@ -14,6 +14,7 @@ mod earlier;
 mod in_flight;
 pub mod outcome;
 mod plan;
+mod planner;
 mod recheck;
 mod record;
 mod repair;
@@ -68,7 +69,7 @@ pub enum RequiredTables {
 }
 
 /// The result of a comparison.
-pub struct VerifySummary {
+pub(crate) struct VerifySummary {
     pub unequal: Vec<UnequalTable>,
     /// The number of tables whose rows were compared.
     pub compared: usize,
@@ -80,7 +81,7 @@ pub struct VerifySummary {
 }
 
 /// A table that differs, or that could not be compared.
-pub struct UnequalTable {
+pub(crate) struct UnequalTable {
     pub name: String,
     pub error: Option<Stop>,
     /// The error is that the stream does not carry all its rows.
@@ -98,7 +99,7 @@ pub async fn compare_tables(
     operator: &'static dyn Operator,
     show: &dyn Fn(&VerifyReport<'_>),
 ) -> Result<VerifySummary, Stop> {
-    if options.repair && config.consumer_options.may_be_two_way() {
+    if options.repair && config.consumer.replication.may_be_two_way() {
         return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
             .detail("A difference can be a local change that has not reached the other node.")
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
@@ -115,11 +116,11 @@ pub async fn compare_tables(
     let started_at = scrubs::read_clock(&pair.control).await?;
     let clears_marks = marks.is_empty() || await_directions(&pair, &directions).await;
     let mut aligned = None;
-    if config.producer_options.replicates_ddl {
+    if config.producer.replicates_ddl {
         // The plans need the tables of a migration that is still on its way.
         aligned = Some(pair.align(None).await?);
     }
-    let mut tables = plan::read(&pair).await?;
+    let mut tables = planner::read(&pair).await?;
     let activity = ActivityList::read(&pair, &tables).await?;
     let mut earlier = HashMap::new();
     if required == RequiredTables::Unproven {
@@ -230,7 +231,7 @@ async fn compare_pending(
     let mut lsn = Lsn::INVALID;
     let config = pair.config;
     let writers =
-        OtherWriters::read(&pair.control, &config.stream, &config.consumer_options).await?;
+        OtherWriters::read(&pair.control, &config.stream, &config.consumer.replication).await?;
     let mut deadline = None;
     for round in 1..=ROUNDS_MAX {
         let mut pending = Vec::from_iter(

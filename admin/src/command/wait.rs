@@ -4,10 +4,10 @@
 //! `subscriber` and `export` do the waiting. This module reports their progress.
 
 mod backlog_meter;
-mod table_sync;
 pub mod export;
 mod progress_meter;
 mod subscriber;
+mod table_sync;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -46,12 +46,12 @@ pub async fn wait(
     timeout: Option<Duration>,
     operator: &dyn Operator,
 ) -> Result<(Lsn, CopyOutcome), Stop> {
-    if config.consumer_options.is_delayed() {
+    if config.consumer.replication.is_delayed() {
         tracing::warn!(
             event = "wait_delayed",
             hint = LIFT_DELAY_HINT,
             "the subscriber is delayed, so this wait can last {}",
-            describe_delay(config.consumer_options.delay)
+            describe_delay(config.consumer.replication.delay)
         );
     }
     let bar = operator.start_progress("wait");
@@ -101,7 +101,7 @@ fn because(message: String, reason: Reason) -> Stop {
     Stop {
         detail: (!parts.is_empty()).then(|| parts.join("\n")),
         hint: reason.hint,
-..Stop::new(StopKind::PipelineStopped, message)
+        ..Stop::new(StopKind::PipelineStopped, message)
     }
 }
 

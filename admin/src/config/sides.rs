@@ -78,3 +78,14 @@ impl ServerSides {
         }
     }
 }
+
+/// What a command does about an outdated schema `walbraid` on the subscriber.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SchemaAccess {
+    /// It asks for `setup`.
+    Read,
+    /// It upgrades the schema, and waits for the sessions that read it.
+    Write,
+    /// Like `Write`, but it ends those sessions, because the applications are down meanwhile.
+    Promote,
+}

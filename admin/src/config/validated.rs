@@ -1,10 +1,7 @@
-//! What was typed, checked: the values of all keys, each of them right and all of them together.
+//! Validates the keys, alone and together, and builds the settings of each process from them.
 //!
-//! Owns the rules between keys and the filling of what producer and consumer are told. Does not
-//! know files or variables beyond the name of the place a value came from, nor how the text of one
-//! value is read ([`super::value`]). Collects violations and never stops at the first: a reader of
-//! a wrong value returns the kind's empty one, so that the checks after it go on; such a value
-//! never leaves [`validate`].
+//! All violations are collected. A key with a wrong value reads as the empty value of its kind, so
+//! that later checks still run. Such a value never leaves [`validate`].
 
 mod conflicts;
 mod cutover;
@@ -13,16 +10,19 @@ mod registry;
 mod replication;
 mod routing;
 mod schema_map;
-mod table_sync;
 mod standby;
+mod table_sync;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use walbraid_export::ExportConfig;
-use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
-use walbraid_reader::config::{self as consumer, Pattern, PatternError};
+use walbraid_kafka::topic::TopicConfig;
+use walbraid_producer::config::{self as producer, ProducerConfig, RECORD_BYTES_MIN};
+use walbraid_schemas::sql::pattern::{Pattern, PatternError};
+use walbraid_subscriber::config::{self as consumer, ConsumerConfig};
 use walbraid_wire::{ConnectOptions, Environment};
 
 use self::cutover::CutoverSettings;
@@ -33,31 +33,26 @@ use super::draft::ConfigDraft;
 use super::kafka::{self, KafkaProperties};
 use super::key::{self, KeyPresence};
 use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
-use super::sides::{NO_SERVER, ServerSides};
+use super::sides::{NO_SERVER, SchemaAccess, ServerSides};
 use super::value::ConfigValue;
 
-/// Workers of all lanes of a process, unless told otherwise: two sessions less than the ten
-/// origins that a subscriber lets be in use at a time by its own default.
+/// The workers of a process if `consumer.workers_total` is not set. PostgreSQL's default allows ten
+/// replication origins, and two are left for other sessions.
 const WORKERS_TOTAL: usize = 8;
 
-/// The shortest time to wait for an answer: the subscriber itself waits a second for a lock.
+/// The lowest `consumer.answer_timeout_ms`. A side session can wait a second for a lock.
 const ANSWER_MS_MIN: i64 = 2_000;
 
-/// A configuration that is right as far as it can be known without asking a server.
+/// A configuration that has passed every check that needs no server.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The stream's name.
     pub stream: String,
     /// The PostgreSQL servers that have a URL.
     pub sides: ServerSides,
-    /// What the producer is told.
-    pub producer: producer::Config,
-    /// The producer's further settings.
-    pub producer_options: producer::Options,
-    /// What the consumer is told.
-    pub consumer: consumer::Config,
-    /// The consumer's further settings.
-    pub consumer_options: consumer::Options,
+    /// The command sets it.
+    pub schema_access: SchemaAccess,
+    pub producer: ProducerConfig,
+    pub consumer: ConsumerConfig,
     /// `None` is like [`KeylessTables::Refuse`], but leaves the DDL capture's setting as it is.
     pub keyless_tables: Option<KeylessTables>,
     /// The export, if there is one.
@@ -83,7 +78,7 @@ impl Config {
     }
 }
 
-/// Checks everything; the violations of names come first.
+/// Checks all keys. Unknown names are reported first.
 pub(crate) fn validate(
     typed: RawConfig,
     surroundings: &Environment,
@@ -101,80 +96,68 @@ pub(crate) fn validate(
     let subscriber = check.connect("subscriber.url", surroundings);
     let properties = check.properties();
     let kafka = check.kafka(&properties);
-    let registry = registry::connection(&mut check);
-    let (limits, intervals) = (check.limits(), check.intervals());
-    let apply = check.apply();
-    let mut consumer_options = check.consumer_options();
-    consumer_options.snapshot = table_sync::settings(&mut check);
-    replication::read_modes(&mut check, &mut consumer_options);
-    consumer_options.schema_map = schema_map::read_map(&mut check, &consumer_options);
+    let replication = replication::read_settings(&mut check);
     let keyless_tables = replication::read_keyless_tables(&mut check);
     let listen = check.listen();
     let cutover = cutover::read_section(&mut check);
-    let mut producer_options = producer::Options::default();
-    producer_options.snapshot = consumer_options.snapshot.clone();
-    producer_options.replicates_ddl = consumer_options.replicates_ddl;
-    producer_options.drift_interval_ms = consumer_options.drift_interval_ms;
-    producer_options.replicates_sequences = consumer_options.replicates_sequences;
-    producer_options.routing = Some(routing::options(&mut check));
-    producer_options.catch_up_bytes = check.number("producer.catch_up_bytes");
-    producer_options.standby = check.flag("producer.standby");
-    producer_options.registry = registry::options(&mut check);
-    consumer_options.registry = producer_options.registry.clone();
+    let routing = routing::read_routing(&mut check);
     check.names();
     check.between_keys();
     let publisher = publisher.map(|primary| {
-        let connect = standby::attach(&mut check, primary, surroundings, &consumer_options);
+        let connect = standby::attach(&mut check, primary, surroundings, &replication);
         check.publisher(connect)
     });
     let subscriber = subscriber.map(|connect| check.subscriber(connect));
-    let shutdown_timeout_ms = check.number("consumer.shutdown_timeout_ms");
     let (Some(publisher), Some(subscriber)) = (publisher, subscriber) else {
         return Err(check.violations);
     };
     let mut config = Config {
-        consumer: consumer::Config {
-            stream: stream.clone(),
-            subscriber,
-            kafka: consumer::Kafka {
-                properties: properties.for_consumer(),
-                topic: kafka.topic.clone(),
-                group_id: properties.get("group.id").map(str::to_owned),
-            },
-            registry: registry.clone(),
-            apply,
-            shutdown_timeout_ms,
-        },
-        consumer_options,
-        producer_options,
-        producer: producer::Config {
+        producer: ProducerConfig {
             stream: stream.clone(),
             publisher,
-            kafka,
-            registry,
-            limits,
-            intervals,
+            kafka: kafka.clone(),
+            limits: check.limits(),
+            intervals: check.intervals(),
+            snapshot: replication.snapshot.clone(),
+            standby: check.flag("producer.standby"),
+            resume: None,
+            routing,
+            replicates_ddl: replication.replicates_ddl,
+            drift_interval_ms: replication.drift_interval_ms,
+            replicates_sequences: replication.replicates_sequences,
+            serves_export: false,
+            needs_messages: false,
+            catch_up_bytes: check.number("producer.catch_up_bytes"),
+        },
+        consumer: ConsumerConfig {
+            stream: stream.clone(),
+            subscriber,
+            kafka: TopicConfig {
+                properties: properties.for_consumer(),
+                ..kafka
+            },
+            apply: check.apply(),
+            replication: Arc::new(replication),
+            shutdown_timeout_ms: check.number("consumer.shutdown_timeout_ms"),
         },
         stream,
         has_first_copy: table_sync::has_first_copy(&mut check),
         scrub_percent: check.number("consumer.scrub_percent"),
         given: ConfigDraft::of(&check.entries),
         sides: check.sides,
+        schema_access: SchemaAccess::Read,
         keyless_tables,
         init: Default::default(),
         export: None,
         listen,
         cutover,
     };
-    if let Some(routing) = &mut config.producer_options.routing {
-        routing.consumer_group = Some(config.consumer.group_id());
-    }
     config.export = export::read_section(&mut check, &config);
-    config.producer_options.serves_export = config.export.is_some();
+    config.producer.serves_export = config.export.is_some();
     if (config.export.iter()).any(|export| !export.events.message_prefixes.is_empty()) {
         // A streamed message does not say which savepoint it belongs to.
         config.producer.publisher.streaming = Some(producer::Streaming::Off);
-        config.producer_options.needs_messages = true;
+        config.producer.needs_messages = true;
     }
     if check.violations.is_empty() {
         Ok(config)
@@ -239,14 +222,20 @@ impl ConfigValidator {
         }
     }
 
-    fn kafka(&mut self, properties: &KafkaProperties) -> producer::Kafka {
-        producer::Kafka {
+    fn kafka(&mut self, properties: &KafkaProperties) -> TopicConfig {
+        TopicConfig {
             properties: properties.for_producer(),
             topic: self.text("kafka.topic"),
             lane: 0,
             partitions: self.number("kafka.partitions"),
             replication_factor: self.number("kafka.replication_factor"),
             retention_ms: self.number("kafka.retention_ms"),
+            group_id: properties.get("group.id").map_or_else(
+                || format!("walbraid.{}", self.text("stream")),
+                str::to_owned,
+            ),
+            reader_queue_bytes: self.number::<usize>("consumer.memory_bytes") / 4,
+            registry: registry::read_section(self),
         }
     }
 
@@ -319,19 +308,6 @@ impl ConfigValidator {
         }
     }
 
-    fn consumer_options(&mut self) -> consumer::Options {
-        let mut options = consumer::Options::default();
-        options.conflicts = conflicts::settings(self);
-        options.require_origins = self.text("publisher.origin") == "none";
-        let order = consumer::LaneOrder::from_name(&self.text("lanes.order"));
-        options.lane_order = order.unwrap_or_default();
-        options.workers_total = Some(self.workers_total());
-        options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
-        options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
-        options.waits_on_error = self.text("consumer.on_error") == "wait";
-        options
-    }
-
     fn patterns(
         &mut self,
         name: &str,
@@ -354,6 +330,7 @@ impl ConfigValidator {
     fn apply(&mut self) -> consumer::Apply {
         consumer::Apply {
             workers: self.workers(),
+            workers_total: self.workers_total(),
             parallel_safe: self.list("consumer.parallel_safe"),
             resolver: self.flag("consumer.resolver"),
             group_transactions_max: self.number("consumer.group"),
@@ -371,11 +348,11 @@ impl ConfigValidator {
             prepared_age_warning_ms: self.number("consumer.prepared_age_warning_ms"),
             memory_bytes: self.number("consumer.memory_bytes"),
             run_idle_timeout_ms: self.number("consumer.run_idle_timeout_ms"),
-            ..consumer::Apply::default()
+            spare_ms: consumer::SPARE_MS,
         }
     }
 
-    /// The workers of one lane; "auto" may be as many as there may be in all.
+    /// The workers of one lane. "auto" may use all of `consumer.workers_total`.
     fn workers(&mut self) -> consumer::Workers {
         match self.value("consumer.workers") {
             Some(ConfigValue::Integer(number)) => {
@@ -408,7 +385,7 @@ impl ConfigValidator {
         address
     }
 
-    /// Names that servers are particular about.
+    /// Checks the names that PostgreSQL or Kafka restrict.
     fn names(&mut self) {
         let word = |name: &str, more: &str, longest: usize| {
             name.len() <= longest
@@ -482,7 +459,7 @@ impl ConfigValidator {
         }
     }
 
-    /// The same bounds as where records are made.
+    /// Checks `producer.record_bytes_max` against the limits of the encoder and the writer.
     fn record_bytes(&mut self) {
         let name = "producer.record_bytes_max";
         if self.given(name) && self.number::<usize>(name) < RECORD_BYTES_MIN {
@@ -530,7 +507,7 @@ impl ConfigValidator {
         matches!(self.value(name), Some(ConfigValue::Flag(true)))
     }
 
-    /// A number of the limits that its key has; they are within the type that is asked for.
+    /// A key's number. Its limits in the key table must fit into `N`.
     fn number<N: TryFrom<i64> + Default>(&mut self, name: &str) -> N {
         match self.value(name) {
             Some(ConfigValue::Integer(number)) => N::try_from(number).unwrap_or_default(),
@@ -538,7 +515,7 @@ impl ConfigValidator {
         }
     }
 
-    /// The value of a key, or none where it is missing or wrong, which is then in the violations.
+    /// A key's value or default. A missing required key or a wrong value adds a violation.
     fn value(&mut self, name: &str) -> Option<ConfigValue> {
         let key = key::find(name)?;
         let (raw, source) = match (self.entries.get(name), key.presence) {
@@ -578,7 +555,7 @@ impl ConfigValidator {
         });
     }
 
-    /// A key is read by more than one check; what is wrong with it is said once.
+    /// Adds a violation, unless another check of the same key has added it.
     fn once(&mut self, violation: ConfigViolation) {
         if !self.violations.contains(&violation) {
             self.violations.push(violation);

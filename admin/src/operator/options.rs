@@ -70,7 +70,7 @@ pub struct ResyncArgs {
     pub yes: bool,
     /// With --all and replicated DDL, drops what only the subscriber has without asking
     #[arg(long, conflicts_with = "tables")]
-    pub allow_drop: bool,
+    pub(crate) allow_drop: bool,
 }
 
 /// Options of `teardown`.

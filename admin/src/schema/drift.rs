@@ -31,7 +31,7 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 
 /// Whether this configuration looks for drift. A delayed subscriber differs by design.
 pub fn is_watched(config: &Config) -> bool {
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     options.replicates_ddl && options.drift_interval_ms > 0 && !options.is_delayed()
 }
 
@@ -54,7 +54,7 @@ pub struct DriftFallback {
 
 impl DriftFallback {
     pub(crate) async fn find_drift(&self, config: &Config, reports: &[DdlReport]) -> DriftAnswer {
-        let interval = Duration::from_millis(config.consumer_options.drift_interval_ms);
+        let interval = Duration::from_millis(config.consumer.replication.drift_interval_ms);
         let mut last = self.last.lock().await;
         if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < interval) {
             return answer.clone();

@@ -12,8 +12,8 @@ use walbraid_catalog::{MigrationPlan, ObjectKind, StepAction};
 use walbraid_consumer::table_sync::name_own_rows;
 use walbraid_producer::inspect::committed_lsn;
 use walbraid_producer::source::standby_server::wait_for_replay;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::session::TEXT_SETTINGS;
 use walbraid_subscriber::inspect::Published;
@@ -21,9 +21,9 @@ use walbraid_subscriber::inspect::Published;
 use super::schema_diff::StepExecutor;
 use super::writers::name_table;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::published::read_applied;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 const APPLICATION: &str = "walbraid count";
 

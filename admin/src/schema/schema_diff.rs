@@ -2,7 +2,6 @@
 //!
 //! The publisher's description is translated where it is read, so all names are the subscriber's.
 
-mod table_sync;
 mod executor;
 mod other_streams;
 mod owners;
@@ -13,6 +12,7 @@ mod refused;
 mod shared;
 mod sharing;
 pub(crate) mod survey;
+mod table_sync;
 mod translation;
 mod uncompared;
 pub(crate) mod value_types;
@@ -29,7 +29,6 @@ use walbraid_catalog::{
 use walbraid_consumer::table_sync::OtherWriters;
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
-use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::{Stop, StopKind};
@@ -45,13 +44,14 @@ pub(crate) use self::refused::RefusedObjects;
 use self::sharing::{CommonObjects, SchemaHolder, SubscriberSharing};
 pub use self::survey::DifferenceWatcher;
 use self::translation::QuoteRemover;
-pub use self::translation::UntranslatedObject;
+pub(crate) use self::translation::UntranslatedObject;
 pub(crate) use self::translation::read_translator;
-pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
+pub use self::uncompared::PARTLY_EQUAL;
+pub(crate) use self::uncompared::UncomparedObject;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::scope::PublishedScope;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 /// With these settings, both servers print and read a definition alike.
 const SETTINGS: &str = "
@@ -132,7 +132,7 @@ struct ReductionRules {
 }
 
 /// Both descriptions, reduced to what is compared.
-pub struct SchemaComparison {
+pub(crate) struct SchemaComparison {
     pub source: CatalogSchema,
     pub target: CatalogSchema,
     pub(crate) owners: OwnerSubstitutions,
@@ -314,14 +314,14 @@ impl SchemaComparer {
             self.scope
                 .excluded
                 .extend(tables.filter(|TableName { schema, name, .. }| {
-                    config.consumer_options.excludes(schema, name)
-                        || is_skipped_work_table(&config.consumer_options, schema, name)
+                    config.consumer.replication.excludes(schema, name)
+                        || config.consumer.replication.skips_work_table(schema, name)
                 }));
         }
         let mut replicated = BTreeSet::new();
         if let Some(writers) = &rules.writers {
             self.omit_foreign(config, writers, &source, &target);
-            let tables = writers.list_replicated(&config.consumer_options);
+            let tables = writers.list_replicated(&config.consumer.replication);
             replicated.extend(tables.into_iter().map(|(table, _)| table));
         }
         let used = self.sharing.list_used(&target, &replicated);

@@ -7,13 +7,14 @@ mod helper_schemas;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::find_mapped_reference;
 use walbraid_subscriber::database::extensions;
 use walbraid_subscriber::inspect::{OBJECT_REFERENCE_HINT, Published};
@@ -22,9 +23,9 @@ use walbraid_subscriber::store::schema_maps::{self, SchemaClaim};
 use self::helper_schemas::HelperSchema;
 use crate::config::Config;
 use crate::config::nearest::nearest;
-use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::published::read_applied;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copy_targets::{self, list};
 
 /// The time that [`adopt_stored`] may add to a command whose subscriber does not answer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -79,7 +80,7 @@ pub async fn adopt_stored(config: &Config) -> Option<Config> {
         change.message
     );
     let mut adopted = config.clone();
-    adopted.consumer_options.schema_map = stored;
+    Arc::make_mut(&mut adopted.consumer.replication).schema_map = stored;
     Some(adopted)
 }
 

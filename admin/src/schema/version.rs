@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use tokio_postgres::Error;
-use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::avro::names::OWN_SCHEMA;
+use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::schema_map::SchemaMap;
 
 use crate::servers::published::ForeignSchemas;

@@ -13,9 +13,9 @@ use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
 use crate::schema::schema_diff::read_tables;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::published::read_applied;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 
 /// A table of the subscriber, and the writer whose rows it has.
 pub(crate) type SharedTable = (TableName, OtherWriter);
@@ -27,7 +27,7 @@ pub(crate) async fn find_shared(
     subscriber: &Session,
     tables: &[TableName],
 ) -> Result<Vec<SharedTable>, Stop> {
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     if tables.is_empty() || options.is_two_way() {
         return Ok(Vec::new());
     }
@@ -66,7 +66,8 @@ pub(crate) async fn require_whole_tables(
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<(), Stop> {
-    let writers = OtherWriters::read(subscriber, &config.stream, &config.consumer_options).await?;
+    let writers =
+        OtherWriters::read(subscriber, &config.stream, &config.consumer.replication).await?;
     let partial = list_partial(config, publisher, Some(&writers)).await?;
     if partial.is_empty() {
         return Ok(());
@@ -84,7 +85,7 @@ pub(crate) async fn list_partial(
     publisher: &Session,
     writers: Option<&OtherWriters>,
 ) -> Result<Vec<String>, Stop> {
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     let published = read_applied(config, publisher).await?;
     let mut names = Vec::from_iter(published.iter().map(name_table));
     names.sort();

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::inspect::{Published, PublishedOutline};
 use walbraid_subscriber::marks::written_tables;
@@ -38,7 +38,7 @@ pub(crate) async fn read_applied(
 ) -> Result<Vec<Published>, Stop> {
     let (mut tables, options) = (
         read_published(config, publisher).await?,
-        &config.consumer_options,
+        &config.consumer.replication,
     );
     tables.retain(|one| !options.excludes(&one.table.schema, &one.table.name));
     Ok(tables)
@@ -52,7 +52,7 @@ pub(crate) async fn read_applied_outlines(
     let publications = &config.producer.publisher.publications;
     let tables = PublishedOutline::read(publisher, publications, config.schema_map()).await;
     let mut tables = tables.or_stop("publisher")?;
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     tables.retain(|one| !options.excludes(&one.name.schema, &one.name.name));
     for one in &tables {
         refuse_displaced(config, &one.name.schema, &one.name.name)?;
@@ -91,7 +91,7 @@ pub(crate) async fn list_tables(
 /// Fails for a replicated table of an unmapped schema whose name a mapped one has taken.
 fn refuse_displaced(config: &Config, schema: &str, table: &str) -> Result<(), Stop> {
     match config.schema_map().refuse_displaced(schema, table) {
-        Some(stop) if !config.consumer_options.excludes(schema, table) => Err(stop),
+        Some(stop) if !config.consumer.replication.excludes(schema, table) => Err(stop),
         _ => Ok(()),
     }
 }
@@ -151,7 +151,11 @@ impl ForeignSchemas {
             }
         }
         for table in tables {
-            if !config.consumer_options.excludes(&table.schema, &table.name) {
+            if !config
+                .consumer
+                .replication
+                .excludes(&table.schema, &table.name)
+            {
                 schemas.remove(&table.schema);
             }
         }

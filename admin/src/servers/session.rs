@@ -4,6 +4,7 @@
 //! functions, operators and types of the same names in a schema that the search path puts first. A
 //! command that asks once does not retry: what is transient to a pipeline is an answer here.
 
+mod schema_gate;
 mod slot_server;
 
 use std::ops::Deref;
@@ -30,6 +31,8 @@ pub struct Session {
     server: &'static str,
     /// Only a session with the publisher can have one.
     standby: Option<Box<StandbyLink>>,
+    /// Whether opening the session has upgraded schema `walbraid`.
+    pub(crate) has_upgraded: bool,
 }
 
 impl Session {
@@ -45,6 +48,7 @@ impl Session {
             sql,
             server,
             standby: None,
+            has_upgraded: false,
         })
     }
 
@@ -140,7 +144,7 @@ fn configured(is_configured: bool, server: &str) -> Result<(), Stop> {
 }
 
 /// The producer's configuration, with the application name that the publisher sees.
-pub fn as_producer(config: &Config) -> walbraid_producer::Config {
+pub fn as_producer(config: &Config) -> walbraid_producer::ProducerConfig {
     let mut producer = config.producer.clone();
     let name =
         |options: ConnectOptions| options.with_default_application_name(PRODUCER_APPLICATION_NAME);
@@ -177,6 +181,16 @@ pub async fn subscriber(config: &Config, application: &str) -> Result<Session, S
 
 /// Like [`subscriber`], for a caller that uses no table's name or compares the maps itself.
 pub(crate) async fn subscriber_with_any_map(
+    config: &Config,
+    application: &str,
+) -> Result<Session, Stop> {
+    let mut session = subscriber_of_any_version(config, application).await?;
+    session.has_upgraded = Box::pin(schema_gate::pass_gate(&session, config.schema_access)).await?;
+    Ok(session)
+}
+
+/// A session that has not passed the gate, for a caller that only reports the schema's version.
+pub(crate) async fn subscriber_of_any_version(
     config: &Config,
     application: &str,
 ) -> Result<Session, Stop> {

@@ -63,7 +63,7 @@ pub(crate) async fn look(
     let privileges = OriginPrivileges::read(session)
         .await
         .or_stop("subscriber")?;
-    findings.push(privileges.finding(config.consumer_options.needs_origins()));
+    findings.push(privileges.finding(config.consumer.replication.needs_origins()));
     let set_up = installed(config, session, findings).await?;
     if matches!(set_up, SetUp::Yes | SetUp::Otherwise) {
         findings.extend(server::other_owner(session, &config.stream).await?);

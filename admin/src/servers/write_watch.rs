@@ -20,8 +20,8 @@ use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::write_watches::{self, WatchRecord};
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copy_targets;
 
 const APPLICATION: &str = "walbraid write watch";
 

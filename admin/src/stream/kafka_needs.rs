@@ -19,8 +19,8 @@ use walbraid_producer::log::topic::specify_main_topic;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::fan_out;
+use crate::servers::table_sync::copy_targets;
 
 /// Stands for a routing value in the name of an outbox topic.
 const SAMPLE_ROUTE: &str = "ROUTE";
@@ -88,7 +88,7 @@ impl KafkaNeeds {
     pub(crate) fn list(config: &Config, tables: &[TableName]) -> Self {
         let kafka = &config.producer.kafka;
         let replicas = kafka.replication_factor;
-        let snapshot = &config.consumer_options.snapshot;
+        let snapshot = &config.consumer.replication.snapshot;
         let side_topics = copy_targets::side_topics(config);
         let has_copies = snapshot.initial || config.export.is_some();
         let on_rows: &'static [AclOperation] = if config.sides.publisher {
@@ -132,16 +132,24 @@ impl KafkaNeeds {
                 && (config.lone_export().is_some() || config.init.is_clone),
         });
         if config.sides.subscriber {
-            needs.add_acl(AclResource::Group, config.consumer.group_id(), &[Read]);
+            needs.add_acl(
+                AclResource::Group,
+                config.consumer.kafka.group_id.clone(),
+                &[Read],
+            );
         } else if config.export.is_none() {
             // Without the subscriber's database, `status` finds its position in the group.
-            needs.add_acl(AclResource::Group, config.consumer.group_id(), &[Describe]);
+            needs.add_acl(
+                AclResource::Group,
+                config.consumer.kafka.group_id.clone(),
+                &[Describe],
+            );
         }
         if let Some(export) = &config.export {
             needs.add_topics(NeededTopics {
                 role: TopicRole::ExportState,
                 names: vec![export.state_topic()],
-                spec: TopicSpec::for_export_state(export.replication_factor),
+                spec: TopicSpec::for_export_state(export.kafka.replication_factor),
                 operations: &[Read, Write, DescribeConfigs],
                 is_due: true,
             });
@@ -255,7 +263,7 @@ impl KafkaNeeds {
 pub(crate) fn derive_reverse(config: &Config) -> Option<Config> {
     if !config.sides.publisher
         || !config.sides.subscriber
-        || config.consumer_options.may_be_two_way()
+        || config.consumer.replication.may_be_two_way()
     {
         return None;
     }

@@ -22,7 +22,7 @@ pub use self::admission::StreamCommand;
 pub(crate) use self::facts::{PhaseInquiry, has_reverse_slot, read_stored_phase};
 pub(crate) use self::phase::{StreamEnding, StreamPhase};
 pub use self::process::conclude_process;
-pub use self::switch::UnfinishedSwitch;
+pub(crate) use self::switch::UnfinishedSwitch;
 use crate::config::Config;
 use crate::servers::session::Session;
 

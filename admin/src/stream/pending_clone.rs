@@ -9,10 +9,10 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session::Session;
 use crate::servers::startup::same_database;
 use crate::servers::subscriber::fan_out;
+use crate::servers::table_sync::copy_targets;
 
 /// Servers that were built from one image share the first two values, so the oldest tables are
 /// compared too. The row of `ctid` names the transaction that created a table.
@@ -111,7 +111,7 @@ pub(crate) async fn has_cloned_rows(
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<bool, Stop> {
-    if is_two_way(&config.consumer_options) {
+    if is_two_way(&config.consumer.replication) {
         return Ok(false);
     }
     for server in [publisher, subscriber] {

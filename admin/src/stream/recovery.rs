@@ -13,8 +13,9 @@ pub(crate) mod emptying;
 pub(crate) mod export_loss;
 
 use uuid::Uuid;
+use walbraid_catalog::DeferredStatement;
 use walbraid_consumer::table_sync::{self, OtherWriter, Reason, restart};
-use walbraid_producer::first_heartbeat_with_options;
+use walbraid_producer::first_heartbeat;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_reader::error::Failure;
@@ -28,10 +29,10 @@ use crate::text::append_sentence;
 
 pub(crate) use self::diagnosis::diagnose;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session::{self, Session};
 use crate::servers::stream_slot;
 use crate::servers::subscriber::{fan_out, marks};
+use crate::servers::table_sync::copy_targets;
 
 const APPLICATION: &str = "walbraid resync";
 /// A failing producer can append a notice to the topic just after it was emptied.
@@ -51,7 +52,7 @@ pub(crate) struct RestoredSchema {
     /// The tables that were replicated then.
     pub(crate) tables: Vec<TableName>,
     /// The statements that wait for the copies, as the subscriber stores them.
-    pub(crate) deferred: Vec<String>,
+    pub(crate) deferred: Vec<(Option<TableName>, DeferredStatement)>,
 }
 
 /// What a stream needs besides new copies.
@@ -187,11 +188,9 @@ impl RestartPoint {
                          SET LOCAL lock_timeout = '1min'";
             subscriber.batch_execute(begin).await?;
             restart::restart(subscriber, old, &new, &self.positions).await?;
-            for statement in schema.map_or(&[][..], |schema| &schema.deferred) {
-                table_sync::defer(subscriber, &new.name, None, statement).await?;
-            }
-            walbraid_subscriber::marks::set_baseline(subscriber, &new.name, inventory)
-                .await?;
+            let deferred = schema.map_or(&[][..], |schema| &schema.deferred);
+            table_sync::defer_statements(subscriber, &new.name, deferred).await?;
+            walbraid_subscriber::marks::set_baseline(subscriber, &new.name, inventory).await?;
             table_sync::request(subscriber, &new.name, &tables, Reason::Resync).await?;
             for (table, writer) in shared {
                 table_sync::mark_withheld(subscriber, &new.name, table, writer).await?;
@@ -222,7 +221,7 @@ async fn recreate(
     Box::pin(export_loss::mark_replaced_slot(config, operator)).await?;
     if topic::inspect(kafka).await?.is_none() {
         streams::claim_topic(subscriber, &config.stream).await?;
-        topic::create_with_limits(kafka, &producer.limits).await?;
+        topic::create(kafka, &producer.limits).await?;
         operator.report(&format!("created topic \"{}\"", kafka.topic));
     }
     let name = &producer.publisher.slot;
@@ -232,14 +231,7 @@ async fn recreate(
     let incarnation = Incarnation(Uuid::new_v4().into_bytes());
     for _ in 0..TOPIC_ATTEMPTS_MAX {
         copy_targets::side_topics(config).empty_main_topic().await?;
-        first_heartbeat_with_options(
-            producer,
-            &config.producer_options,
-            incarnation,
-            timeline,
-            lsn,
-        )
-        .await?;
+        first_heartbeat(producer, incarnation, timeline, lsn).await?;
         let newest = reader::inspect(kafka).await?.newest;
         if newest.is_some_and(|newest| newest.envelope.incarnation == incarnation) {
             let positions = vec![Position::start(incarnation, lsn); kafka.partitions as usize];

@@ -166,7 +166,6 @@ fn occupied(subject: &ChangeSubject, state: &str) -> Stop {
         true => " To keep it and not replicate it, list it in \"consumer.exclude_tables\".",
         false => "",
     };
-    Stop::new(StopKind::SubscriberShape, message).hint(format!(
-        "Rename or drop the subscriber's own.{exclusion}"
-    ))
+    Stop::new(StopKind::SubscriberShape, message)
+        .hint(format!("Rename or drop the subscriber's own.{exclusion}"))
 }

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 /// A set of the catalogs in which a name is looked up.

@@ -4,8 +4,8 @@
 //! in schema `a`. Outside queries there are no aliases. In a query, the neighboring tokens decide.
 
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sql::quote::{identifier, readable};
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_schemas::sql::quote::{identifier, readable};
 
 use super::TranslationDoubt;
 use super::members::{ExtensionMembers, NameClasses, NameMembership};

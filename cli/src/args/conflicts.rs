@@ -1,8 +1,8 @@
 //! Options of `conflicts` and `skip`.
 
 use clap::Args;
-use walbraid_reader::config::ConflictType;
 use walbraid_schemas::Lsn;
+use walbraid_subscriber::config::ConflictType;
 
 /// Options of `conflicts`.
 #[derive(Debug, Args)]

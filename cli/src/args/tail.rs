@@ -4,9 +4,9 @@ use clap::{Args, ValueEnum};
 use walbraid_admin::operator::options::number;
 use walbraid_admin::operator::options::promotion::parse_target;
 use walbraid_admin::text::time::parse_time_us;
-use walbraid_reader::config::Pattern;
 use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::sql::pattern::Pattern;
 
 /// Options of `tail`.
 #[derive(Clone, Debug, Args)]

@@ -50,7 +50,7 @@ pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Resul
             types.join(", ")
         ));
     }
-    if !options.json && !config.consumer_options.conflicts.reads_origins() {
+    if !options.json && !config.consumer.replication.conflicts.reads_origins() {
         line(
             "To also detect changes to rows that were written or deleted on the subscriber, set \
              conflicts.track_deletes = true.",

@@ -129,7 +129,7 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> 
     }
     let mut request = recorded.unwrap_or_default();
     if request.owners.is_empty() && !options.goals.is_empty() {
-        (request.owners).clone_from(&config.consumer_options.trusted_roles);
+        (request.owners).clone_from(&config.consumer.replication.trusted_roles);
     }
     let mut request = request.apply_options(options, config.schema_map())?;
     let publications = &config.producer.publisher.publications;

@@ -15,10 +15,6 @@ use crate::report::output::{block, line};
 /// The name that lists the pages.
 const INDEX: &str = "manual";
 
-/// Each line has a released page and section, the present page, and the present section if its name
-/// has changed.
-const MOVED_SECTIONS: &str = include_str!("manual/moved_sections.txt");
-
 /// The command line of this process, if it asks for help on something other than a command.
 pub(crate) fn requested() -> Option<HelpLine> {
     let line = HelpLine::try_parse().ok()?;
@@ -36,7 +32,9 @@ pub(crate) fn run(HelpCommand::Help(options): &HelpCommand) -> Result<(), Stop> 
     let page = find_page(&options.page).ok_or_else(|| unknown_page(&options.page))?;
     let text = match &options.section {
         None => page.text,
-        Some(anchor) => find_section(page, anchor).ok_or_else(|| unknown_section(page, anchor))?,
+        Some(anchor) => page
+            .section(anchor)
+            .ok_or_else(|| unknown_section(page, anchor))?,
     };
     block(page::plain_text(text).trim_end());
     Ok(())
@@ -44,18 +42,6 @@ pub(crate) fn run(HelpCommand::Help(options): &HelpCommand) -> Result<(), Stop> 
 
 fn find_page(name: &str) -> Option<&'static ManualPage> {
     PAGES.iter().find(|page| page.name() == name)
-}
-
-/// A section of the page, or of the page to which it has moved.
-fn find_section(page: &'static ManualPage, anchor: &str) -> Option<&'static str> {
-    page.section(anchor).or_else(|| {
-        let name = page.name();
-        let mut moves = MOVED_SECTIONS
-            .lines()
-            .map(|one| Vec::from_iter(one.split(' ')));
-        let words = moves.find(|words| words.starts_with(&[name.as_str(), anchor]))?;
-        find_page(words.get(2)?)?.section(words.get(3).unwrap_or(&anchor))
-    })
 }
 
 fn print_index() {
@@ -88,25 +74,4 @@ fn unknown_section(page: &ManualPage, anchor: &str) -> Stop {
     let anchors = Vec::from_iter(page.headings().into_iter().map(|heading| heading.anchor));
     let message = format!("page \"{}\" has no section \"{anchor}\"", page.name());
     Stop::new(StopKind::Usage, message).hint(format!("Its sections are: {}.", anchors.join(", ")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_released_section_resolves() {
-        for entry in include_str!("../../tests/compatibility/help-sections.txt").lines() {
-            let (name, anchor) = entry.split_once(' ').unwrap();
-            let section = find_page(name).and_then(|page| find_section(page, anchor));
-            assert!(section.is_some(), "{entry}");
-        }
-        let page = find_page("conflicts-guide").unwrap();
-        assert!(
-            find_section(page, "keys")
-                .unwrap()
-                .starts_with("### Key types")
-        );
-        assert_eq!(find_section(page, "key"), None);
-    }
 }

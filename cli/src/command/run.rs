@@ -23,30 +23,29 @@ use walbraid_admin::servers::startup::resume;
 use walbraid_admin::servers::write_watch::monitor_writes;
 use walbraid_admin::stream::export::require_export;
 use walbraid_admin::stream::lifecycle::{StreamCommand, conclude_process};
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::metrics::Metrics;
 
 use crate::args::ConsumeArgs;
 use crate::report::listener::HttpListener;
-use crate::report::page::{ProcessPart, ProcessReadiness, StatusPage};
+use crate::report::page::{ProcessParts, StatusPage};
 use crate::report::scrub::ScrubMetrics;
 
 const RESUME_HINT: &str = "To resume the export, run \"walbraid export\" beside this process, or \
     restart it. With export.on_error = \"wait\", it would retry by itself.";
 
-/// The metrics and the readiness of a process's pipelines.
+/// The metrics and the probes of a process's pipelines.
 #[derive(Default)]
 struct ProcessMonitor {
     registry: Registry,
-    readiness: ProcessReadiness,
+    parts: ProcessParts,
 }
 
 impl ProcessMonitor {
     fn register_consumer(&mut self, stream: &str) -> Metrics {
         let metrics = Metrics::new(stream, &mut self.registry);
         let observed = metrics.clone();
-        let is_ready = move || observed.is_ready();
-        self.readiness.require_part(ProcessPart::Consumer, is_ready);
+        self.parts.consumer = Some(Box::new(move || observed.sample()));
         metrics
     }
 }
@@ -78,11 +77,8 @@ pub(crate) async fn export(config: Config) -> Result<(), Stop> {
     let mut monitor = ProcessMonitor::default();
     let shutdown = CancellationToken::new();
     let export = require_export(&config)?.clone();
-    let (pipeline, is_ready) =
-        walbraid_export::run_with_readiness(export, &mut monitor.registry, shutdown.clone());
-    monitor
-        .readiness
-        .require_part(ProcessPart::Exporter, is_ready);
+    let (pipeline, probe) = walbraid_export::run(export, &mut monitor.registry, shutdown.clone());
+    monitor.parts.exporter = Some(Box::new(probe));
     run("exporter", &config, monitor, shutdown, pipeline).await
 }
 
@@ -97,7 +93,9 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
         parts.push(consumer(config.clone(), &mut monitor, shutdown.clone()).boxed_local());
     }
     if let Some(export) = config.export.clone() {
-        let exporter = walbraid_export::run(export, &mut monitor.registry, shutdown.clone());
+        let (exporter, probe) =
+            walbraid_export::run(export, &mut monitor.registry, shutdown.clone());
+        monitor.parts.exporter = Some(Box::new(probe));
         parts.push(contain_export(exporter, shutdown.clone()).boxed_local());
     }
     let role = match (config.sides.subscriber, &config.export) {
@@ -156,13 +154,10 @@ fn producer(
 ) -> impl Future<Output = Result<(), Stop>> + use<> {
     config.producer = as_producer(&config);
     let early = config.clone();
-    let options = resume::producer_options(&config);
+    resume::allow_resuming(&mut config.producer, &early);
     let registry = &mut monitor.registry;
-    let (pipeline, is_ready) =
-        walbraid_producer::run_with_readiness(config.producer, options, registry, shutdown);
-    monitor
-        .readiness
-        .require_part(ProcessPart::Producer, is_ready);
+    let (pipeline, probe) = walbraid_producer::run(config.producer, registry, shutdown);
+    monitor.parts.producer = Some(Box::new(probe));
     async move { early::alongside(early::of_publisher(&early), pipeline).await }
 }
 
@@ -181,12 +176,7 @@ fn consumer(
     let drifted = metrics.schema_drift();
     let scrub_metrics = (config.scrub_percent > 0)
         .then(|| ScrubMetrics::register(&mut monitor.registry, &config.stream));
-    let pipeline = walbraid_consumer::run_with_options(
-        config.consumer,
-        config.consumer_options,
-        metrics,
-        shutdown.clone(),
-    );
+    let pipeline = walbraid_consumer::run(config.consumer, metrics, shutdown.clone());
     let pipeline = monitors::watch_beside(watched, drifted, scrub_metrics, pipeline);
     async move {
         let pipeline = early::alongside(early::of_subscriber(&early), pipeline);
@@ -206,7 +196,7 @@ async fn run(
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
     let mut page = StatusPage::new(&config.stream, role, monitor.registry);
-    page.readiness = monitor.readiness;
+    page.parts = monitor.parts;
     page.shutdown = shutdown.clone();
     let listener = match config.listen {
         Some(address) => Some(HttpListener::bind(address, Arc::new(page)).await?),

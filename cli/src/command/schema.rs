@@ -10,10 +10,10 @@ use walbraid_admin::schema::ddl::pending::{PENDING_HINT, PendingProbe};
 use walbraid_admin::schema::ddl::reports;
 use walbraid_admin::schema::schema_diff::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, StepExecutor};
 use walbraid_admin::servers::table_sync::copy_progress::CopyProgress;
-use walbraid_admin::text::shell_word;
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::Stop;
+use walbraid_schemas::process::shell::shell_word;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::store::marks;
 
@@ -85,7 +85,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
         report["pending"] = json!(pending);
         print_json(&report);
     } else {
-        if config.consumer_options.replicates_ddl {
+        if config.consumer.replication.replicates_ddl {
             let progress = CopyProgress::read(&comparer.subscriber, &config.stream).await?;
             for index in &progress.indexes {
                 advice(format_args!(

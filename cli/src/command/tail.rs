@@ -34,13 +34,7 @@ pub(crate) async fn run(config: &Config, options: &Tail) -> Result<(), Stop> {
 async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
     let options = &add_partitions(config, options.clone()).await;
     let start = find_start(config, options).await?;
-    let tail = TransactionReader::open(
-        &config.consumer,
-        &config.consumer_options,
-        start,
-        options.follow,
-    )
-    .await?;
+    let tail = TransactionReader::open(&config.consumer.kafka, start, options.follow).await?;
     let mut tail = tail.ok_or_else(|| {
         let message = format!(
             "topic \"{}\" has no records of walbraid",
@@ -92,7 +86,7 @@ async fn add_partitions(config: &Config, mut options: Tail) -> Tail {
 
 async fn find_start(config: &Config, options: &Tail) -> Result<Start, Stop> {
     if let Some(since_us) = options.since
-        && let Some(survey) = TopicSurvey::of_newest(&config.consumer).await?
+        && let Some(survey) = TopicSurvey::of_newest(&config.consumer.kafka).await?
     {
         return Ok(Start::Lsn(survey.find_lsn_before(since_us).await?));
     }

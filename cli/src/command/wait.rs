@@ -6,8 +6,8 @@ use tokio::time::Instant;
 use walbraid_admin::command::wait::export::ExportWait;
 use walbraid_admin::command::wait::{CopyOutcome, publisher_lsn, wait};
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::table_sync::copy_targets::count;
 use walbraid_admin::servers::subscriber::marks;
+use walbraid_admin::servers::table_sync::copy_targets::count;
 use walbraid_admin::text::count_of;
 use walbraid_schemas::{Lsn, Stop};
 

@@ -8,6 +8,7 @@
 use std::path::Path;
 
 use walbraid_admin::config::Config;
+use walbraid_schemas::process::shell::shell_word;
 
 use super::shop::SCHEMA;
 
@@ -19,13 +20,13 @@ pub(super) fn text(
     pids: &[u32],
     variables: &[String],
 ) -> String {
-    let mut program = quoted(&program.to_string_lossy());
+    let mut program = shell_word(&program.to_string_lossy());
     if !variables.is_empty() {
         program = format!("env -u {} {program}", variables.join(" -u "));
     }
-    let folder = quoted(&directory.to_string_lossy());
-    let file = quoted(&directory.join("walbraid.toml").to_string_lossy());
-    let psql = |url: String| format!("psql {}", quoted(&url));
+    let folder = shell_word(&directory.to_string_lossy());
+    let file = shell_word(&directory.join("walbraid.toml").to_string_lossy());
+    let psql = |url: String| format!("psql {}", shell_word(&url));
     let publisher = psql(config.producer.publisher.connect.to_string());
     let subscriber = psql(config.consumer.subscriber.connect.to_string());
     let pids: Vec<String> = pids.iter().map(u32::to_string).collect();
@@ -43,15 +44,6 @@ pub(super) fn text(
          2>/dev/null; do sleep 0.2; done; done\n  {program} teardown --config {file}\n  \
          {program} demo --only clear --config {file}\n  rm -r {folder}"
     )
-}
-
-/// As one word of a shell.
-fn quoted(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:@=+,%".contains(&byte);
-    match !text.is_empty() && text.bytes().all(plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
-    }
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use tokio_postgres::types::PgLsn;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
 use walbraid_admin::servers::session::{self, Session};
-use walbraid_producer::config::Kafka;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_producer::log::unread::read_group_offsets;
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::fetch::Reader;
@@ -87,7 +87,7 @@ impl LaneSample {
 struct OffsetSampler {
     subscriber: Session,
     stream: String,
-    kafka: Kafka,
+    kafka: TopicConfig,
     clients: Clients,
     lanes: u32,
 }
@@ -208,7 +208,7 @@ impl OffsetWatch {
             kafka: config.producer.kafka.clone(),
             clients: Clients {
                 properties: config.consumer.kafka.properties.clone(),
-                group_id: config.consumer.group_id(),
+                group_id: config.consumer.kafka.group_id.clone(),
                 queue_bytes: QUEUE_BYTES,
             },
             lanes: u32::try_from(lanes).unwrap_or(u32::MAX),

@@ -33,21 +33,21 @@ struct ConfigOption {
 
 impl ConfigOption {
     fn add_to_commands(&self, text: &str) -> String {
-    let mut pieces = text.split("walbraid ");
-    let mut rendered = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let mut words = piece.split(|one: char| one != '-' && !one.is_ascii_lowercase());
-        let word = words.next().unwrap_or_default();
-        let is_command = self.commands.iter().any(|command| command == word)
-            && COMMAND_LEADS.iter().any(|lead| rendered.ends_with(lead));
-        rendered.push_str("walbraid ");
-        if is_command {
-            rendered.extend(["--config ", self.path.as_str(), " "]);
+        let mut pieces = text.split("walbraid ");
+        let mut rendered = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            let mut words = piece.split(|one: char| one != '-' && !one.is_ascii_lowercase());
+            let word = words.next().unwrap_or_default();
+            let is_command = self.commands.iter().any(|command| command == word)
+                && COMMAND_LEADS.iter().any(|lead| rendered.ends_with(lead));
+            rendered.push_str("walbraid ");
+            if is_command {
+                rendered.extend(["--config ", self.path.as_str(), " "]);
+            }
+            rendered.push_str(piece);
         }
-        rendered.push_str(piece);
+        rendered
     }
-    rendered
-}
 }
 
 /// The file of a server's script.
@@ -73,15 +73,16 @@ pub(crate) fn use_configuration(shared: &GlobalArgs) {
         let commands = command_line.get_subcommands();
         let names = commands.map(|command| command.get_name().to_owned());
         CONFIG_OPTION.get_or_init(|| ConfigOption {
-path: shell_word(&file),
-commands: names.collect(),
+            path: shell_word(&file),
+            commands: names.collect(),
         });
     }
 }
 
 /// Adds `--config` to the commands in `text`, if they need it, and names the scripts' files.
 pub(crate) fn qualify_commands(text: &str) -> String {
-    let text = (CONFIG_OPTION.get()).map_or_else(|| text.to_owned(), |one| one.add_to_commands(text));
+    let text =
+        (CONFIG_OPTION.get()).map_or_else(|| text.to_owned(), |one| one.add_to_commands(text));
     let scripts = SCRIPTS.get().into_iter().flatten();
     scripts.fold(text, |text, (words, file)| text.replace(words, file))
 }
@@ -93,7 +94,7 @@ pub(crate) fn advice(text: impl ToString) {
 
 /// The path as one word of a shell command.
 pub(crate) fn shell_word(path: &Path) -> String {
-    text::shell_word(&path.to_string_lossy())
+    walbraid_schemas::process::shell::shell_word(&path.to_string_lossy())
 }
 
 #[cfg(test)]

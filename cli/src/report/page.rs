@@ -3,20 +3,19 @@
 //! The page shows either this process's metrics, or the whole stream as `status --listen` last read
 //! it. A request is answered from memory, and never waits for another server.
 
-mod readiness;
+mod parts;
 mod stream;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::readiness::{ProcessPart, ProcessReadiness};
+pub(crate) use self::parts::ProcessParts;
 pub(crate) use self::stream::{PagePanel, PageProblem, StreamBoard, StreamView};
 use crate::report::last_error;
 
@@ -39,7 +38,7 @@ pub(crate) struct StatusPage {
     board: Option<Arc<StreamBoard>>,
     /// A process that was asked to end is not ready.
     pub(crate) shutdown: CancellationToken,
-    pub(crate) readiness: ProcessReadiness,
+    pub(crate) parts: ProcessParts,
 }
 
 /// Totals over all lanes. A value is absent if it is unknown, or the process lacks that metric.
@@ -97,25 +96,25 @@ impl StatusPage {
         } else if let Some(board) = &self.board {
             (!board.has_state()).then_some("the first report is being made")
         } else {
-            self.readiness.find_unready_part()
+            self.parts.find_unready_part()
         }
     }
 
     /// Adds the current metrics to the history.
     pub(super) fn sample(&self) {
-        let mut text = String::new();
-        if !self.is_of_process() || encode(&mut text, &self.registry).is_err() {
+        if !self.is_of_process() {
             return;
         }
-        let sum = |name| values(&text, name).reduce(|sum, value| sum + value);
-        let max = |name| values(&text, name).reduce(f64::max);
+        let producer = self.parts.producer.as_ref().map(|probe| probe());
+        let consumer = self.parts.consumer.as_ref().map(|probe| probe());
+        let exporter = self.parts.exporter.as_ref().map(|probe| probe());
         self.record(MetricTotals {
-            produced: sum("walbraid_producer_transactions_total"),
-            applied: sum("walbraid_consumer_transactions_total"),
-            producer_lag_bytes: max("walbraid_producer_lag_bytes"),
-            lag_ms: max("walbraid_consumer_lag_milliseconds"),
-            exported: sum("walbraid_export_transactions_total"),
-            export_lag_ms: max("walbraid_export_lag_seconds").map(|seconds| seconds * 1e3),
+            produced: producer.map(|one| one.transactions as f64),
+            applied: consumer.map(|one| one.transactions as f64),
+            producer_lag_bytes: producer.map(|one| one.lag_bytes as f64),
+            lag_ms: consumer.map(|one| one.lag_ms),
+            exported: exporter.map(|one| one.transactions as f64),
+            export_lag_ms: exporter.map(|one| one.lag_ms),
             ..MetricTotals::now()
         });
     }
@@ -144,30 +143,22 @@ impl StatusPage {
     }
 }
 
-/// The values of all series of one metric.
-fn values<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = f64> + 'a {
-    text.lines()
-        .filter_map(move |line| line.strip_prefix(name))
-        .filter(|rest| rest.starts_with(['{', ' ']))
-        .filter_map(|rest| rest.rsplit(' ').next()?.parse().ok())
-}
-
 #[cfg(test)]
 mod tests {
-    use prometheus_client::metrics::counter::Counter;
-    use prometheus_client::metrics::family::Family;
+    use walbraid_subscriber::metrics::Metrics;
 
     use super::*;
 
     #[test]
     fn the_history_sums_the_lanes_and_keeps_the_newest_samples() {
         let mut registry = Registry::default();
-        let applied = Family::<Vec<(&str, &str)>, Counter>::default();
-        registry.register("walbraid_consumer_transactions", "", applied.clone());
-        let page = StatusPage::new("shop", "consumer", registry);
+        let metrics = Metrics::new("shop", &mut registry);
+        let lanes = [metrics.lane(0), metrics.lane(1)];
+        let mut page = StatusPage::new("shop", "consumer", registry);
+        page.parts.consumer = Some(Box::new(move || metrics.sample()));
         for _ in 0..=SAMPLES_MAX {
-            applied.get_or_create(&vec![("lane", "0")]).inc();
-            applied.get_or_create(&vec![("lane", "1")]).inc_by(2);
+            lanes[0].transactions.inc();
+            lanes[1].transactions.inc_by(2);
             page.sample();
         }
         let history = page.history.lock().unwrap();

@@ -9,16 +9,18 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::protocol::action::Action;
 use walbraid_apply::change::binding::Builder;
-use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::protocol::event::{CommitTag, Event};
-use walbraid_apply::transaction::record::Record;
 use walbraid_apply::dependency::footprint::{self, Footprint};
+use walbraid_apply::engine::{Config, Engine};
 use walbraid_apply::keyplan::old::NoOldValues;
-use walbraid_apply::table::keys::{KeyColumn, KeyIndex, KeySource, KeyType, Keys};
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::table::relation::{Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
+use walbraid_apply::protocol::action::Action;
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::table::keys::{KeyColumn, KeyIndex, KeySource, KeyType, Keys};
+use walbraid_apply::table::relation::{
+    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
+use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::unit::{Piece, Transaction};
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::{

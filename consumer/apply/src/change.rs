@@ -2,11 +2,11 @@
 
 pub mod batch;
 pub mod binding;
-pub mod copy_filter;
+pub(crate) mod copy_filter;
 pub mod failure;
 pub mod fold;
 pub mod json;
-pub mod key_effect;
+pub(crate) mod key_effect;
 pub mod missing;
 pub mod referenced_key;
 pub mod truncate;

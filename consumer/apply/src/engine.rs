@@ -45,16 +45,17 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::error::{Stop, StopKind};
 
 pub use self::config::{Config, SPARE_MS};
-pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
+pub(crate) use self::counters::{KeyTally, SerialTally, TableTally};
+pub use self::counters::{Named, Tally};
 pub use self::extent::Extent;
 pub use self::failure::failure_verdict;
 pub use self::lanes::{Activity, OTHER_SESSION};
 pub use self::large::Large;
-pub use self::recorder::{
-    AttemptEnd, RecordedAttempt, RecordedEdge, RecordedUnit, Recording, TRANSACTIONS_MAX,
-};
+pub(crate) use self::recorder::RecordedEdge;
+pub use self::recorder::{AttemptEnd, RecordedAttempt, RecordedUnit, Recording, TRANSACTIONS_MAX};
 pub use self::status::{Status, Waiting};
-pub use crate::schedule::cross_lane::{LaneWait, WaitCount, WaitReason, Watermark};
+pub(crate) use crate::schedule::cross_lane::LaneWait;
+pub use crate::schedule::cross_lane::{WaitCount, WaitReason, Watermark};
 pub use crate::transaction::buffer::replay::ParkedRecord;
 
 use self::analysis::DependencyAnalyzer;
@@ -207,9 +208,9 @@ impl Engine {
             Event::Parked(record) => return self.buffer_parked(record, actions),
             Event::Watermarks(watermarks) => return self.lanes.merge_watermarks(&watermarks),
             Event::Withheld(commit_lsn) => {
-self.lanes.withheld_lsn = commit_lsn;
-return;
-}
+                self.lanes.withheld_lsn = commit_lsn;
+                return;
+            }
             Event::Record(ref mut record) => self.announce_record(record),
             _ => {}
         }

@@ -23,7 +23,7 @@ use crate::keyplan::plan::Plan;
 use crate::resolution::Handling;
 use crate::sql::batch_form::{self, Allowed, BatchCache, BatchReach, Form};
 use crate::sql::statement::{Mask, Shape, Statement, TableStatements};
-pub use crate::table::column::{MappedColumn, Moves};
+pub(crate) use crate::table::column::{MappedColumn, Moves};
 use crate::table::column_map::ColumnMap;
 use crate::table::former_labels::{self, FormerLabels};
 use crate::table::lookup::Lookup;
@@ -408,7 +408,7 @@ impl Mapped {
     }
 
     /// INSERTs need `OVERRIDING SYSTEM VALUE`.
-    pub fn overrides_identity(&self) -> bool {
+    pub(crate) fn overrides_identity(&self) -> bool {
         self.map.overrides_identity()
     }
 

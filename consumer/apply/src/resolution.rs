@@ -2,9 +2,6 @@
 //!
 //! The subscriber's function `walbraid.apply_change` carries the rules out.
 
-use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::error::Stop;
-
 /// The prefix of the logical messages by which nodes agree to prune tombstones.
 pub const FEEDBACK_PREFIX: &str = "walbraid.feedback";
 
@@ -345,4 +342,3 @@ impl Resolved {
         })
     }
 }
-

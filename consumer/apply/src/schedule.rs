@@ -6,4 +6,4 @@ pub mod pace;
 pub mod retry_rule;
 pub mod scheduler;
 pub mod trial;
-pub mod unit_work;
+pub(crate) mod unit_work;

@@ -1,12 +1,12 @@
 //! Generates the SQL statements that apply changes to one table.
 
-pub mod batch_form;
-pub mod batch_text;
+pub(crate) mod batch_form;
+pub(crate) mod batch_text;
 pub mod condition;
 pub mod conversion;
-pub mod count_check;
+pub(crate) mod count_check;
 pub mod generated;
 pub mod locator;
-pub mod missed_update;
+pub(crate) mod missed_update;
 pub mod parameters;
 pub mod statement;

@@ -1,6 +1,5 @@
-//! Quoting and comparison of SQL text and numbers.
+//! Quoting and comparison of SQL text.
 
 pub mod chars;
-pub mod number;
 
 pub(crate) use walbraid_schemas::sql::quote;

@@ -1,7 +1,7 @@
 //! Assembles records into transactions and units, and tracks their progress.
 
 pub mod buffer;
-pub mod frontier;
+pub(crate) mod frontier;
 pub mod parked;
 pub mod prepared;
 pub mod record;

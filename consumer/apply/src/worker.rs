@@ -33,5 +33,6 @@ pub use self::peers::Peers;
 pub use self::server_error::ServerError;
 pub use self::settings::Settings;
 pub use self::sink::{Prepared, Sink, StoreRequest};
-pub use self::slow_tables::TableSlowness;
-pub use self::summary::{Counts, SourceCommit, Summary};
+pub(crate) use self::slow_tables::TableSlowness;
+pub(crate) use self::summary::Counts;
+pub use self::summary::{SourceCommit, Summary};

@@ -5,7 +5,7 @@
 //! ends. A definite error ends the process with its exit code, after all earlier transactions have
 //! been applied.
 //!
-//! For an error inside a unit, the engine decides whether it is final (`apply::rule`). This module
+//! For an error inside a unit, the engine decides whether it is final. This module
 //! only says what its SQLSTATE means in that case.
 
 pub mod repair;
@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use rdkafka::error::KafkaError;
 use walbraid_kafka::error::{classify_call, is_from_registry};
-use walbraid_schemas::process::backoff::BackOff;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::process::backoff::BackOff;
 use walbraid_wire::{Error as WireError, ServerError, ServerRole, SqlState};
 
 /// Pauses between retries.
@@ -88,6 +88,16 @@ impl Cause {
             Self::Registry => "registry",
         }
     }
+}
+
+/// Counts the retries of a reader.
+pub trait RetryCounter: Sync {
+    fn retried(&self, cause: Cause);
+}
+
+/// For a reader without metrics.
+impl RetryCounter for () {
+    fn retried(&self, _: Cause) {}
 }
 
 impl Failure {
@@ -189,7 +199,7 @@ pub async fn in_time<T>(
 }
 
 /// What an error of the subscriber means, by its SQLSTATE.
-pub fn from_server(error: &ServerError) -> Failure {
+pub(crate) fn from_server(error: &ServerError) -> Failure {
     let cause = cause_of(error.sqlstate).map(|(cause, _)| cause);
     failure_of(cause, error.to_stop("subscriber", ServerRole::Subscriber))
 }
@@ -214,7 +224,7 @@ pub fn cause_of(state: SqlState) -> Option<(Cause, StopKind)> {
 }
 
 /// Which stop a SQLSTATE is when it does not pass by itself.
-pub fn kind_of(state: SqlState) -> StopKind {
+pub(crate) fn kind_of(state: SqlState) -> StopKind {
     match state.is_transient() {
         true => StopKind::SubscriberError,
         false => state.stop_kind(ServerRole::Subscriber),

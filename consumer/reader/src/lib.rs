@@ -2,7 +2,5 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod config;
 pub mod error;
 pub mod log;
-pub mod metrics;

@@ -15,10 +15,10 @@ use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::table_sync::filled;
 
 use super::context::DdlContext;
-use super::table_sync::CopyLedger;
 use super::copy_causes::{list_changed_columns, read_row_count};
 use super::describe::{has_rows, quote_table, read_leaves};
 use super::schema_change::ChangeApplier;
+use super::table_sync::CopyLedger;
 
 const ROOT: &str = "
 SELECT nspname::text, relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use walbraid_catalog::SubscriberRules;
-use walbraid_reader::config::{Config, Options, application_name};
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_reader::metrics::LaneMetrics;
-use walbraid_reader::metrics::ddl::DdlMetrics;
 use walbraid_schemas::sql::quote;
+use walbraid_subscriber::config::{ConsumerConfig, application_name};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::metrics::LaneMetrics;
+use walbraid_subscriber::metrics::ddl::DdlMetrics;
 
 use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;
@@ -30,8 +30,7 @@ SELECT ARRAY(
 
 /// The settings and metrics of DDL replication. They are fixed while a bundle is assigned.
 pub(crate) struct DdlContext {
-    pub(crate) config: Arc<Config>,
-    pub(crate) options: Arc<Options>,
+    pub(crate) config: Arc<ConsumerConfig>,
     pub(crate) lane: u32,
     /// The replication origin, if changes must be applied under one.
     pub(crate) origin: Option<String>,
@@ -82,9 +81,9 @@ impl DdlSession {
             rules.role = role.try_get(0)?;
             rules
                 .trusted_roles
-                .clone_from(&context.options.trusted_roles);
-            rules.replicates_grants = context.options.replicates_grants;
-            rules.is_two_way = context.options.may_be_two_way();
+                .clone_from(&context.config.replication.trusted_roles);
+            rules.replicates_grants = context.config.replication.replicates_grants;
+            rules.is_two_way = context.config.replication.may_be_two_way();
             Ok(Self {
                 worker: RowWorker::new(&session, context, &rules.role, conflicts)?,
                 sql: session,

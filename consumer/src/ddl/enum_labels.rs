@@ -137,7 +137,7 @@ impl ChangeApplier<'_> {
         for row in session.query(USERS, &[&enums]).await? {
             let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
             let table = TableName::new(schema, name);
-            if published.contains(&table) && !context.options.excludes(schema, name) {
+            if published.contains(&table) && !context.config.replication.excludes(schema, name) {
                 self.copy_values(&table, REUSED).await?;
                 let mut columns = ChangedColumns::default();
                 columns.cast = row.try_get("columns")?;

@@ -38,7 +38,7 @@ pub(super) async fn postpone_check(
             .is_some_and(|refusal| *refusal.code() != SqlState::DUPLICATE_OBJECT)
     {
         // Before PostgreSQL 18, a partitioned table cannot have such a key.
-        return table_sync::defer_statement(session, stream, None, addition).await;
+        return table_sync::defer_statements(session, stream, &[(None, addition.clone())]).await;
     }
     let select = "SELECT oid, conrelid, conname::text FROM pg_constraint
                   WHERE conrelid = to_regclass($1) AND conname = (parse_ident($2))[1]::name";
@@ -71,8 +71,8 @@ async fn store_validation(
          one.conname); END LOOP; END",
         literal(&key.name)
     );
-    let validation = DeferredStatement::unrelated(format!("DO {}", literal(&body)));
-    deferred::insert_validation(session, stream, oid, &validation.encode()).await
+    let validation = format!("DO {}", literal(&body));
+    deferred::insert_validation(session, stream, oid, &validation).await
 }
 
 /// Calls [`postpone_check`] for every valid key from and to `table`. Returns whether it has any.

@@ -20,15 +20,15 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::error::DbError;
 use walbraid_catalog::IndexBuild;
-use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Cause, Failure, Retry, in_time};
-use walbraid_reader::metrics::Metrics;
-use walbraid_reader::metrics::ddl::IndexBuildMetrics;
 use walbraid_schemas::sql::quote;
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::metrics::Metrics;
+use walbraid_subscriber::metrics::ddl::IndexBuildMetrics;
 use walbraid_subscriber::store::streams::{self, Stream};
 use walbraid_wire::Sql;
 
@@ -58,7 +58,7 @@ WHERE datname = current_database() AND starts_with(application_name, $1) AND app
 
 /// The builder of one consumer process.
 pub(crate) struct IndexBuilder {
-    config: Arc<Config>,
+    config: Arc<ConsumerConfig>,
     /// The replication origin that keeps a new index from being sent back to the publisher.
     origin: Option<String>,
     metrics: IndexBuildMetrics,
@@ -68,15 +68,17 @@ pub(crate) struct IndexBuilder {
 
 impl IndexBuilder {
     pub(crate) fn new(
-        config: &Arc<Config>,
-        options: &Options,
+        config: &Arc<ConsumerConfig>,
         (stream, database_oid): (&Stream, u32),
         metrics: &Metrics,
     ) -> Self {
         let origins = streams::origins(database_oid, stream, 0);
         Self {
             config: Arc::clone(config),
-            origin: options.needs_origins().then(|| origins.index_builds()),
+            origin: config
+                .replication
+                .needs_origins()
+                .then(|| origins.index_builds()),
             metrics: metrics.index_builds(),
             wake: Arc::default(),
         }

@@ -32,7 +32,7 @@ pub(super) struct OtherStreams {
 
 impl OtherStreams {
     pub(super) async fn read(session: &Session, context: &DdlContext) -> Result<Self, Failure> {
-        let names = if context.options.is_two_way() {
+        let names = if context.config.replication.is_two_way() {
             Vec::new()
         } else {
             streams::copies::list_others(session, &context.config.stream).await?

@@ -6,22 +6,21 @@ use std::sync::Arc;
 use walbraid_apply::mapping::{Mapped, Target, ValueType};
 use walbraid_apply::park_changes;
 use walbraid_apply::transaction::unit::{Piece, Transaction};
-use walbraid_reader::config::is_skipped_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Change, StopKind, Table};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Change, StopKind, Table};
 use walbraid_subscriber::conflicts::set_handling;
 use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_subscriber::database::target;
 use walbraid_subscriber::marks::old_shape::OldShapeDetector;
 
 use super::context::DdlContext;
-use super::table_sync::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
 use super::other_streams::lock_names;
 use super::schema_map::{create_missing_schema, translate_type_name};
+use super::table_sync::CopyLedger;
 use crate::table_sync::gate::{map_parked, read_parked};
 use crate::table_sync::loader::mark_narrowed;
 
@@ -89,7 +88,7 @@ impl RowMapper {
                 } => {
                     truncated.extend(tables.iter().copied());
                     // Replicated sequences only move forward.
-                    *restart_identity &= !context.options.replicates_sequences;
+                    *restart_identity &= !context.config.replication.replicates_sequences;
                 }
                 _ => used.extend(row_table(change)),
             }
@@ -120,9 +119,12 @@ impl RowMapper {
                 && truncated.contains(&index)
                 && !mapped.is_excluded()
             {
-                let (options, cascades) = (&context.options, context.config.apply.truncate_cascade);
+                let (replication, cascades) = (
+                    &context.config.replication,
+                    context.config.apply.truncate_cascade,
+                );
                 let writers = copies.read_writers(session, context).await?;
-                (writers.guard_truncate(session, options, (table, mapped), cascades)).await?;
+                (writers.guard_truncate(session, replication, (table, mapped), cascades)).await?;
             }
         }
         mark_tables(session, context, copies, &changes, &targets).await?;
@@ -141,9 +143,9 @@ impl RowMapper {
         batch: &RowBatch<'_>,
         table: &Arc<Table>,
     ) -> Result<Target, Failure> {
-        let (config, options) = (&context.config, &context.options);
+        let (config, replication) = (&context.config, &context.config.replication);
         let name = TableName::new(&*table.schema, &*table.name);
-        if options.excludes(&name.schema, &name.name) {
+        if replication.excludes(&name.schema, &name.name) {
             return Ok(Ok(Arc::new(Mapped::excluded(table))));
         }
         if let Some(id) = copies.find_automatic(&name) {
@@ -151,7 +153,7 @@ impl RowMapper {
             return Ok(Ok(Arc::new(map_parked(session, id, table).await?)));
         }
         if copies.is_unready(&name) {
-            let parked = read_parked(session, &config.stream, options).await?;
+            let parked = read_parked(session, &config.stream, replication).await?;
             if parked.id(table).is_some()
                 && let Some(mapped) = parked.map(session, table).await?
             {
@@ -159,18 +161,19 @@ impl RowMapper {
                 return Ok(Ok(Arc::new(mapped)));
             }
         }
-        let map = &options.schema_map;
+        let map = &replication.schema_map;
         if batch.creates_tables
-            && !is_skipped_work_table(options, &name.schema, &name.name)
+            && !replication.skips_work_table(&name.schema, &name.name)
             && map.find_displaced(&name.schema).is_none()
         {
             self.create_table(session, map, table, &name).await?;
         }
         let relation = catalog::read(session, &table.schema, &table.name).await?;
         let types = Vec::from_iter(table.columns.iter().map(ValueType::published));
-        let target = target::map(session, options, table, &types, relation.map(Arc::new)).await?;
+        let target =
+            target::map(session, replication, table, &types, relation.map(Arc::new)).await?;
         if let Some(mapped) = target.as_ref().ok().filter(|one| !one.is_excluded()) {
-            set_handling(session, config, options, mapped).await?;
+            set_handling(session, config, replication, mapped).await?;
             self.written.insert(name);
         }
         Ok(target)
@@ -231,7 +234,7 @@ async fn mark_tables(
     changes: &[Change],
     targets: &[Target],
 ) -> Result<(), Failure> {
-    if context.options.is_two_way() {
+    if context.config.replication.is_two_way() {
         for mark in OldShapeDetector::default().check_changes(changes, targets) {
             copies.mark(mark);
         }

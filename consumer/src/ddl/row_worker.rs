@@ -26,7 +26,7 @@ use walbraid_subscriber::database::session::{PROGRESS, WriterSession};
 use walbraid_wire::{Sql, SqlState};
 
 use super::context::DdlContext;
-use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
+use crate::worker::driver::{WorkerConfig, WorkerDriver, WorkerRole};
 use crate::worker::loss::SessionErrorSlot;
 
 /// A session is closed after a failure, so its worker needs no second run or unit number.
@@ -102,10 +102,6 @@ impl RowWorker {
         sql: &Sql,
         attempt: &DdlAttempt,
     ) -> Result<(), DdlFailure> {
-        if attempt.is_rerun {
-            let commit_lsn = attempt.transaction.commit_lsn;
-            self.driver.accept(PoolMessage::ExamineUntil(commit_lsn));
-        }
         let unit = Unit {
             id: UNIT,
             transactions: vec![attempt.transaction.clone()],
@@ -115,6 +111,7 @@ impl RowWorker {
             unit: Arc::new(unit),
             commit: Commit::WhenCounted,
             singly: attempt.is_rerun,
+            examine_until: attempt.is_rerun.then_some(attempt.transaction.commit_lsn),
         };
         self.run_orders(sql, attempt, [order]).await
     }

@@ -9,14 +9,13 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, RewriteChecksum, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
-use walbraid_schemas::{Lsn, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Lsn, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::deferred;
 
 use super::context::DdlContext;
-use super::table_sync::{CopyLedger, note_created};
 use super::copy_causes::list_changed_columns;
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
 use super::enum_labels::list_new_columns;
@@ -25,6 +24,7 @@ use super::other_streams::OtherStreams;
 use super::reports::DdlReport;
 use super::schema_map::StreamBoundary;
 use super::steps::attempt;
+use super::table_sync::{CopyLedger, note_created};
 use crate::table_sync::read_statement;
 
 /// Both servers describe objects and sum rows with these settings.
@@ -133,7 +133,11 @@ impl ChangeApplier<'_> {
         let tables = marks::published_tables(self.session, stream).await?;
         for table in BTreeSet::from_iter(tables.unwrap_or_default()) {
             // The last inventory can still list a table that has just been dropped.
-            if !self.context.options.excludes(&table.schema, &table.name)
+            if !self
+                .context
+                .config
+                .replication
+                .excludes(&table.schema, &table.name)
                 && find_table(self.session, &table).await?.is_some()
             {
                 let reason = format!("it may have missed a schema change, because {cause}");
@@ -289,8 +293,12 @@ impl ChangeApplier<'_> {
         if changes_columns(subject) {
             self.copies.restart(target);
         }
-        let was_skipped = former_name(subject)
-            .is_some_and(|former| self.context.options.excludes(&former.schema, &former.name));
+        let was_skipped = former_name(subject).is_some_and(|former| {
+            self.context
+                .config
+                .replication
+                .excludes(&former.schema, &former.name)
+        });
         if subject.moves == Some(PublicationMove::Joins) || was_skipped {
             if *target != name || !has_rows(session, target).await? {
                 return self.copy_rows(target, None, "it became published").await;

@@ -8,11 +8,11 @@ mod extensions;
 mod former_names;
 
 use walbraid_catalog::{ObjectLabel, SchemaTranslator};
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, CommandReport, SchemaChange};
-use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
+use walbraid_schemas::sql::quote::identifier;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::database::catalog::Session;
 
 pub(super) use self::boundary::StreamBoundary;
@@ -57,10 +57,10 @@ fn has_sql_text(change: &SchemaChange) -> bool {
 /// schema in which it may create them.
 pub(super) async fn create_public_target(
     session: &Session,
-    options: &Options,
+    replication: &ReplicationSettings,
     change: &SchemaChange,
 ) -> Result<(), Failure> {
-    let Some(target) = options.schema_map.find_target("public") else {
+    let Some(target) = replication.schema_map.find_target("public") else {
         return Ok(());
     };
     let mut subjects = change.subjects.iter();
@@ -73,7 +73,7 @@ pub(super) async fn create_public_target(
         && !has_schema(session, target).await?
     {
         create_missing_schema(session, target).await?;
-        if is_trusted(first, options) {
+        if is_trusted(first, replication) {
             let (schema, owner) = (identifier(target), identifier(&first.owner));
             attempt(session, &format!("ALTER SCHEMA {schema} OWNER TO {owner}")).await?;
         }
@@ -94,8 +94,8 @@ async fn has_schema(session: &Session, schema: &str) -> Result<bool, Failure> {
     Ok(!session.query(select, &[&schema]).await?.is_empty())
 }
 
-fn is_trusted(subject: &ChangeSubject, options: &Options) -> bool {
-    subject.is_superuser || options.trusted_roles.contains(&subject.owner)
+fn is_trusted(subject: &ChangeSubject, replication: &ReplicationSettings) -> bool {
+    subject.is_superuser || replication.trusted_roles.contains(&subject.owner)
 }
 
 fn build_report(object: impl Into<ObjectLabel>, reason: impl Into<String>) -> CommandReport {

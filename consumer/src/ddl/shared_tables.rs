@@ -173,7 +173,7 @@ impl ChangeApplier<'_> {
             || subject.moves.is_some()
             || added.iter().any(is_replaced)
             || self.copies.is_unready(target)
-            || context.options.may_be_two_way()
+            || context.config.replication.may_be_two_way()
         {
             return Ok(());
         }
@@ -183,7 +183,9 @@ impl ChangeApplier<'_> {
         };
         let writers = self.copies.read_writers(session, context).await?;
         // Another publisher of a merged table has added the column first.
-        if (writers.find(target, &context.options)).is_some_and(|one| one.is_replicated()) {
+        if (writers.find(target, &context.config.replication))
+            .is_some_and(|one| one.is_replicated())
+        {
             return Ok(());
         }
         writers.add([target.clone()], &writer);
@@ -198,7 +200,9 @@ impl ChangeApplier<'_> {
 
     async fn protect_schema(&mut self, schema: &str) -> Result<(), Failure> {
         let writers = self.copies.read_writers(self.session, self.context).await?;
-        let mut shared = writers.list_replicated(&self.context.options).into_iter();
+        let mut shared = writers
+            .list_replicated(&self.context.config.replication)
+            .into_iter();
         match shared.find(|(table, _)| table.schema == schema) {
             Some((table, writer)) => Err(TableEffect::Rename.refuse(table, writer)),
             None => Ok(()),
@@ -211,11 +215,11 @@ impl ChangeApplier<'_> {
         effect: TableEffect<'_>,
     ) -> Result<(), Failure> {
         let writers = self.copies.read_writers(self.session, self.context).await?;
-        let options = &self.context.options;
+        let replication = &self.context.config.replication;
         let writer = if effect.removes_data() {
-            writers.examine(self.session, table, options).await?
+            writers.examine(self.session, table, replication).await?
         } else {
-            writers.find(table, options)
+            writers.find(table, replication)
         };
         let Some(writer) = writer else {
             return Ok(());

@@ -1,11 +1,12 @@
 //! Reduces a schema change to the tables that the consumer applies.
 
 use walbraid_catalog::{former_name, omit_tables};
-use walbraid_reader::config::{Options, is_skipped_work_table, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{DescriptionReason, PublicationMove, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::work_table::is_work_table;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::marks::{self, Mark};
 
@@ -23,9 +24,9 @@ WHERE source.nspname = $1 AND target.nspname = $2
 /// The schemas in which pg_repack and pg_reorg keep their work objects.
 const WORK_SCHEMAS: [&str; 2] = ["repack", "reorg"];
 
-pub(super) fn omit_skipped(change: &mut SchemaChange, options: &Options) {
+pub(super) fn omit_skipped(change: &mut SchemaChange, replication: &ReplicationSettings) {
     omit_tables(change, |TableName { schema, name, .. }| {
-        options.excludes(schema, name) || is_skipped_work_table(options, schema, name)
+        replication.excludes(schema, name) || replication.skips_work_table(schema, name)
     });
     change
         .subjects
@@ -37,13 +38,13 @@ pub(super) fn omit_skipped(change: &mut SchemaChange, options: &Options) {
 pub(super) async fn admit_renamed(
     session: &Session,
     change: &mut SchemaChange,
-    options: &Options,
+    replication: &ReplicationSettings,
 ) -> Result<(), Failure> {
     let mut is_plain_rename = false;
     for subject in &mut change.subjects {
         let former = former_name(subject).filter(|_| subject.is_table() && subject.moves.is_none());
         let Some(former) = former else { continue };
-        let was_skipped = options.excludes(&former.schema, &former.name)
+        let was_skipped = replication.excludes(&former.schema, &former.name)
             || is_work_table(&former.schema, &former.name);
         if was_skipped
             && !subject.objects.is_empty()
@@ -79,7 +80,11 @@ pub(super) async fn admit_returning(
             continue;
         };
         let former = TableName::new(schema, rename.from.as_str());
-        if context.options.excludes(&former.schema, &former.name) {
+        if context
+            .config
+            .replication
+            .excludes(&former.schema, &former.name)
+        {
             continue;
         }
         let found = session

@@ -192,7 +192,9 @@ impl ChangeApplier<'_> {
         let subjects = self.change.subjects.iter();
         let rewritten = subjects.filter(|one| one.checksum.is_some());
         for table in BTreeSet::from_iter(rewritten.flat_map(|one| &one.target)) {
-            if !self.context.options.may_be_two_way() && !self.may_lose_rows(table).await? {
+            if !self.context.config.replication.may_be_two_way()
+                && !self.may_lose_rows(table).await?
+            {
                 return Ok(false);
             }
         }
@@ -320,11 +322,7 @@ pub(super) fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let known =
         explain_pending_triggers(code).or(is_missing_in_function.then_some(FUNCTION_NOT_FOUND));
     let hint = known.map_or_else(
-        || {
-            format!(
-                "Fix the cause or make the change on the subscriber yourself. {remedy}"
-            )
-        },
+        || format!("Fix the cause or make the change on the subscriber yourself. {remedy}"),
         str::to_owned,
     );
     let message = format!("cannot change {object}: {}", describe_refusal(refusal));

@@ -150,7 +150,10 @@ impl CopyLedger {
     ) -> Result<&mut OtherWriters, Failure> {
         let writers = match self.writers.take() {
             Some(writers) => writers,
-            None => OtherWriters::read(session, &context.config.stream, &context.options).await?,
+            None => {
+                OtherWriters::read(session, &context.config.stream, &context.config.replication)
+                    .await?
+            }
         };
         Ok(self.writers.insert(writers))
     }
@@ -169,11 +172,14 @@ impl CopyLedger {
         context: &DdlContext,
         table: &TableName,
     ) -> Result<bool, Failure> {
-        if !context.options.snapshot.initial {
+        if !context.config.replication.snapshot.initial {
             return Ok(false);
         }
         let writers = self.read_writers(session, context).await?;
-        Ok((writers.examine(session, table, &context.options).await?).is_none())
+        Ok((writers
+            .examine(session, table, &context.config.replication)
+            .await?)
+            .is_none())
     }
 
     /// Has the table copied. One that others write to is only marked.

@@ -7,8 +7,8 @@ use walbraid_apply::transaction::unit::{Ending, Transaction};
 use walbraid_catalog::{former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
-use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::envelope::fragments::FragmentList;
+use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::prepared::store;
@@ -17,7 +17,6 @@ use walbraid_subscriber::{conflicts, sequences};
 
 use super::archives::keep_archived_tables;
 use super::context::{DdlContext, DdlSession};
-use super::table_sync::CopyLedger;
 use super::enum_labels::replace_former_labels;
 use super::index_builds::{defer_attachment, defer_comments, find_awaited};
 use super::moves::omit_impossible_moves;
@@ -29,6 +28,7 @@ use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
 use super::schema_map::{StreamBoundary, create_public_target, take_extensions, translate_change};
 use super::skipped_tables::{admit_renamed, admit_returning, omit_skipped};
+use super::table_sync::CopyLedger;
 use crate::table_sync::index_builds::read_pending_indexes;
 
 /// Where a transaction ends, for its progress row.
@@ -166,12 +166,12 @@ impl DdlTransaction {
         if change.publisher_names().closes {
             self.open_commands.pop();
         }
-        let options = &context.options;
-        let (extensions, rest) = take_extensions(&self.session.sql, options, change).await?;
+        let replication = &context.config.replication;
+        let (extensions, rest) = take_extensions(&self.session.sql, replication, change).await?;
         if let Some(extensions) = extensions {
             self.apply_schema_change(context, extensions).await?;
         }
-        let change = translate_change(&self.session.sql, &options.schema_map, rest).await?;
+        let change = translate_change(&self.session.sql, &replication.schema_map, rest).await?;
         self.apply_schema_change(context, change).await?;
         self.summary.1 += 1;
         Ok(())
@@ -183,16 +183,16 @@ impl DdlTransaction {
         mut change: SchemaChange,
     ) -> Result<(), DdlFailure> {
         let sql = &self.session.sql;
-        omit_skipped(&mut change, &context.options);
+        omit_skipped(&mut change, &context.config.replication);
         let is_first = self.summary.1 == 0 && !self.rows.has_rows();
         (self.boundary)
             .confine((sql, context), &mut self.copies, &mut change, is_first)
             .await?;
         self.others.lock_subjects(sql, &change).await?;
         keep_archived_tables(sql, context, &mut self.copies, &mut change).await?;
-        create_public_target(sql, &context.options, &change).await?;
+        create_public_target(sql, &context.config.replication, &change).await?;
         omit_impossible_moves(sql, &mut change).await?;
-        admit_renamed(sql, &mut change, &context.options).await?;
+        admit_renamed(sql, &mut change, &context.config.replication).await?;
         admit_returning(sql, &mut change, context).await?;
         let mut pending = read_pending_indexes(sql, &context.config.stream).await?;
         defer_attachment(sql, &mut change, &mut pending).await?;
@@ -254,10 +254,10 @@ impl DdlTransaction {
         let Transaction {
             xid, commit_lsn, ..
         } = self.attempt.transaction;
-        if context.options.replicates_sequences {
+        if context.config.replication.replicates_sequences {
             sequences::raise_after_migration(sql, self.rows.written).await?;
         }
-        conflicts::track_changed_tables(sql, &context.options).await?;
+        conflicts::track_changed_tables(sql, &context.config.replication).await?;
         for report in &self.reports {
             report.store(sql, stream).await?;
         }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use walbraid_reader::config::Subscriber;
 use walbraid_reader::error::{Failure, Retry, Trouble, in_time};
-use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::config::Subscriber;
 use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_wire::ConnectOptions;
 
 /// How long closing the session may take.

@@ -15,11 +15,11 @@ use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::{MappingError, Target, ValueType};
 use walbraid_apply::table::relation::Relation;
-use walbraid_reader::config::{Apply, Config, Options};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::envelope::TableRef;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::Table;
+use walbraid_subscriber::config::{Apply, ConsumerConfig, ReplicationSettings};
 use walbraid_subscriber::conflicts;
 use walbraid_subscriber::database::catalog::{
     self, ReaderState, RelationVersion, Session, TruncateScope,
@@ -61,16 +61,20 @@ pub(crate) struct TableRules {
     with_keys: bool,
     /// The tables, as `schema.table`, that are declared safe for parallel apply.
     parallel_safe: Vec<String>,
-    pub(super) options: Arc<Options>,
+    pub(super) replication: Arc<ReplicationSettings>,
     pub(super) truncate_cascade: bool,
     /// Set if the subscriber's schema can hold conflicts.
-    conflict_config: Option<Arc<Config>>,
+    conflict_config: Option<Arc<ConsumerConfig>>,
 }
 
 impl TableRules {
-    pub(crate) fn new(apply: &Apply, options: &Arc<Options>, has_peers: bool) -> Self {
+    pub(crate) fn new(
+        apply: &Apply,
+        replication: &Arc<ReplicationSettings>,
+        has_peers: bool,
+    ) -> Self {
         Self {
-            options: Arc::clone(options),
+            replication: Arc::clone(replication),
             truncate_cascade: apply.truncate_cascade,
             with_keys: apply.workers.most() > 1 || has_peers,
             parallel_safe: apply.parallel_safe.clone(),
@@ -90,7 +94,7 @@ pub(super) struct RelationCheck {
     used: BTreeSet<Oid>,
     /// The tables whose indexes are due for a check.
     indexed: Option<Vec<Oid>>,
-    options: Arc<Options>,
+    replication: Arc<ReplicationSettings>,
 }
 
 /// The result of a [`RelationCheck`].
@@ -108,7 +112,7 @@ impl RelationCheck {
         }
         let versions = catalog::read_versions(session, &self.used);
         let indexes = IndexWatch::read_hidden(session, self.indexed);
-        let readers = ReaderState::read(session, &self.options);
+        let readers = ReaderState::read(session, &self.replication);
         let (versions, hidden_indexes, readers) = join3(versions, indexes, readers).await;
         Ok(RelationReply {
             versions: versions?,
@@ -163,7 +167,7 @@ impl CatalogWatcher {
     }
 
     /// Gives each table its conflict handling from now on.
-    pub(crate) fn detect_conflicts(&mut self, config: Arc<Config>) {
+    pub(crate) fn detect_conflicts(&mut self, config: Arc<ConsumerConfig>) {
         if self.rules.conflict_config.replace(config).is_none() {
             self.relations.forget();
         }
@@ -243,7 +247,7 @@ impl CatalogWatcher {
         let WatchedTarget { target, watch } =
             retry_read!(self, stop, self.read_table(table, scope))?;
         if target.as_ref().is_ok_and(|mapped| mapped.is_excluded()) {
-            self.skipped.report(table, &self.rules.options);
+            self.skipped.report(table, &self.rules.replication);
         }
         self.relations.insert(reference, target.clone(), watch);
         self.writers = None;
@@ -261,7 +265,7 @@ impl CatalogWatcher {
         let tables = Vec::from_iter(ordinary.iter().map(|(_, table)| Arc::clone(table)));
         if self.rules.conflict_config.is_some() {
             for table in &tables {
-                conflicts::track_before_use(&session, &self.rules.options, table).await?;
+                conflicts::track_before_use(&session, &self.rules.replication, table).await?;
             }
         }
         let versions = catalog::find_versions(&session, &list_names(&tables)).await?;
@@ -287,21 +291,21 @@ impl CatalogWatcher {
         session: &Session,
         group: &[(TableRef, Arc<Table>)],
     ) -> Result<Vec<(TableRef, Arc<Table>)>, Failure> {
-        let options = &self.rules.options;
+        let replication = &self.rules.replication;
         let mut tables = Vec::new();
         let mut names = Vec::new();
         for (reference, table) in group {
-            if self.parked.id(table).is_some() || options.excludes(&table.schema, &table.name) {
+            if self.parked.id(table).is_some() || replication.excludes(&table.schema, &table.name) {
                 continue;
             }
             let name = TableName::new(&*table.schema, &*table.name);
-            let refusal = Box::pin(self.schemas.refuse_table(session, &name, options)).await?;
-            if refusal.is_none() && self.schemas.admits(&table.schema, options) {
+            let refusal = Box::pin(self.schemas.refuse_table(session, &name, replication)).await?;
+            if refusal.is_none() && self.schemas.admits(&table.schema, replication) {
                 tables.push((*reference, Arc::clone(table)));
                 names.push(name);
             }
         }
-        if options.snapshot.initial {
+        if replication.snapshot.initial {
             let found = filled::check_filled(session, &self.schemas.stream, &names).await?;
             let mut is_filled = found.into_iter();
             tables.retain(|_| is_filled.next() == Some(true));
@@ -318,7 +322,7 @@ impl CatalogWatcher {
         let name = TableName::new(&*table.schema, &*table.name);
         let refusal = self
             .schemas
-            .refuse_table(&session, &name, &self.rules.options);
+            .refuse_table(&session, &name, &self.rules.replication);
         if let Some(stop) = Box::pin(refusal).await? {
             self.session.put_back(session);
             return Ok(WatchedTarget {
@@ -327,7 +331,7 @@ impl CatalogWatcher {
             });
         }
         if self.rules.conflict_config.is_some() {
-            conflicts::track_before_use(&session, &self.rules.options, table).await?;
+            conflicts::track_before_use(&session, &self.rules.replication, table).await?;
         }
         let version = async {
             match self.parked.id(table) {
@@ -390,7 +394,7 @@ impl CatalogWatcher {
             let mut written =
                 Vec::from_iter(targets.iter().filter_map(|one| one.target.as_deref().ok()));
             written.retain(|mapped| !mapped.is_parking() && !mapped.is_excluded());
-            conflicts::set_handling_of_all(session, config, &self.rules.options, &written).await
+            conflicts::set_handling_of_all(session, config, &self.rules.replication, &written).await
         };
         try_join(handling, run("COMMIT")).await?;
         Ok(targets)
@@ -416,8 +420,9 @@ impl CatalogWatcher {
             }
         }
         let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
-        let options = &self.rules.options;
-        let mut target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
+        let replication = &self.rules.replication;
+        let mut target =
+            target::map(session, replication, table, &types, found.map(Arc::new)).await?;
         if let Some(mapped) = target.as_mut().ok().and_then(Arc::get_mut) {
             mapped.trim_relation();
         }
@@ -436,18 +441,18 @@ impl CatalogWatcher {
         RelationCheck {
             used,
             indexed,
-            options: Arc::clone(&self.rules.options),
+            replication: Arc::clone(&self.rules.replication),
         }
     }
 
     /// Verifies the checked relations. Returns whether a mapping that a record holds is outdated.
     pub(super) fn finish_check(&mut self, reply: &RelationReply) -> bool {
-        let options = &self.rules.options;
+        let replication = &self.rules.replication;
         // A work table that the subscriber lacked may have been created in the meantime.
         self.relations.forget_provisional(|target| {
             target.as_ref().is_ok_and(|mapped| {
                 mapped.is_excluded()
-                    && !options.excludes(&mapped.table().schema, &mapped.table().name)
+                    && !replication.excludes(&mapped.table().schema, &mapped.table().name)
             })
         });
         if let Some(rows) = &reply.hidden_indexes {

@@ -36,8 +36,8 @@ use walbraid_reader::log::record::{FetchedBatch, FetchedRecord, undecodable};
 use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
 use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::database::catalog::TruncateScope;
 use walbraid_subscriber::marks::MarkTracker;
@@ -567,8 +567,8 @@ impl RecordMapper {
             envelope,
             targets,
             payload: if is_stored { payload } else { Bytes::new() },
-lane_info: fetched.lane_info,
-}))
+            lane_info: fetched.lane_info,
+        }))
     }
 
     fn undecodable(&self, offset: i64, error: &str) -> Failure {

@@ -10,10 +10,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
+use lru::LruCache;
 use tokio_postgres::types::Oid;
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_schemas::envelope::TableRef;
-use walbraid_schemas::recent::RecentMap;
+use walbraid_schemas::process::CACHED_TABLES_MAX;
 
 use crate::table_sync::gate::ParkedTables;
 
@@ -40,9 +41,8 @@ struct WatchedRelation {
 }
 
 /// The cached mappings.
-#[derive(Default)]
 pub(crate) struct RelationCache {
-    targets: RecentMap<TableRef, CachedTarget>,
+    targets: LruCache<TableRef, CachedTarget>,
     watched: HashMap<Oid, WatchedRelation>,
     /// The tables that have no relation to watch, or whose mapping is an error.
     provisional: HashSet<TableRef>,
@@ -51,6 +51,20 @@ pub(crate) struct RelationCache {
     settled_round: u64,
     changes: u64,
     revision: u64,
+}
+
+impl Default for RelationCache {
+    fn default() -> Self {
+        Self {
+            targets: LruCache::sparse(CACHED_TABLES_MAX),
+            watched: HashMap::default(),
+            provisional: HashSet::default(),
+            round: 0,
+            settled_round: 0,
+            changes: 0,
+            revision: 0,
+        }
+    }
 }
 
 impl RelationCache {
@@ -103,9 +117,8 @@ impl RelationCache {
         if relation.is_none() || target.is_err() {
             self.provisional.insert(table);
         }
-        self.targets
-            .insert(table, CachedTarget { target, relation });
-        for (table, evicted) in self.targets.trim() {
+        let displaced = self.targets.push(table, CachedTarget { target, relation });
+        if let Some((table, evicted)) = displaced.filter(|(other, _)| *other != table) {
             self.unlist(&table, evicted.relation);
         }
     }
@@ -189,7 +202,7 @@ impl RelationCache {
     /// Forgets the tables that are now parked.
     pub(crate) fn forget_parked(&mut self, parked: &ParkedTables) {
         let mut tables = Vec::new();
-        for (table, cached) in self.targets.iter() {
+        for (table, cached) in &self.targets {
             if (cached.target.as_ref()).is_ok_and(|mapped| parked.id(mapped.table()).is_some()) {
                 tables.push(*table);
             }
@@ -235,7 +248,7 @@ impl RelationCache {
     }
 
     fn remove(&mut self, table: &TableRef) {
-        if let Some(removed) = self.targets.remove(table) {
+        if let Some(removed) = self.targets.pop(table) {
             self.unlist(table, removed.relation);
         }
     }
@@ -371,7 +384,7 @@ mod tests {
     #[test]
     fn an_evicted_mapping_is_no_longer_watched() {
         let mut cache = RelationCache {
-            targets: RecentMap::new(2),
+            targets: LruCache::new(2.try_into().unwrap()),
             ..RelationCache::default()
         };
         for oid in 1..=3_u32 {

@@ -6,12 +6,12 @@
 
 use std::collections::HashSet;
 
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::envelope::sequences::SequenceBatch;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::marks;
 use walbraid_subscriber::store::schema_maps;
 use walbraid_subscriber::store::table_sync::filled;
@@ -35,8 +35,8 @@ impl SchemaGuard {
     }
 
     /// Whether [`Self::refuse_table`] is known to accept every table of the schema.
-    pub(super) fn admits(&self, schema: &str, options: &Options) -> bool {
-        self.admitted.contains(schema) || options.schema_map.find_source(schema).is_some()
+    pub(super) fn admits(&self, schema: &str, replication: &ReplicationSettings) -> bool {
+        self.admitted.contains(schema) || replication.schema_map.find_source(schema).is_some()
     }
 
     /// The reason why the stream must not write to the table, if there is one.
@@ -44,10 +44,10 @@ impl SchemaGuard {
         &mut self,
         sql: &Sql,
         table: &TableName,
-        options: &Options,
+        replication: &ReplicationSettings,
     ) -> Result<Option<Stop>, Failure> {
-        let (schema, map) = (&table.schema, &options.schema_map);
-        if self.admits(schema, options) || options.excludes(schema, &table.name) {
+        let (schema, map) = (&table.schema, &replication.schema_map);
+        if self.admits(schema, replication) || replication.excludes(schema, &table.name) {
             return Ok(None);
         }
         if let Some(stop) = map.refuse_displaced(schema, &table.name) {
@@ -58,7 +58,7 @@ impl SchemaGuard {
             return Ok(Some(schema_maps::describe_foreign_target(schema, owner)));
         }
         // A replicated rename of a mapped schema is refused as a schema change.
-        if !map.is_empty() && !options.replicates_ddl && !self.published.contains(schema) {
+        if !map.is_empty() && !replication.replicates_ddl && !self.published.contains(schema) {
             let tables = marks::published_tables(sql, &self.stream).await?;
             let tables = tables.unwrap_or_default();
             self.published = tables.iter().map(|one| one.schema.clone()).collect();
@@ -81,25 +81,25 @@ impl SchemaGuard {
         &mut self,
         sql: &Sql,
         batch: &SequenceBatch,
-        options: &Options,
+        replication: &ReplicationSettings,
     ) -> Result<HashSet<String>, Failure> {
         let foreign = schema_maps::read_foreign_targets(sql, &self.stream).await?;
         let mut refused: HashSet<String> = foreign.into_keys().collect();
         for value in &batch.values {
             let schema = &value.sequence.schema;
-            if refused.contains(schema) || self.admits(schema, options) {
+            if refused.contains(schema) || self.admits(schema, replication) {
                 continue;
             }
             let is_refused = match &value.sequence.owner {
                 Some((owner, _)) => {
                     let table = TableName::new(schema, owner);
-                    self.refuse_table(sql, &table, options).await?.is_some()
+                    self.refuse_table(sql, &table, replication).await?.is_some()
                 }
-                None if options.schema_map.is_empty() => {
+                None if replication.schema_map.is_empty() => {
                     self.admitted.insert(schema.clone());
                     false
                 }
-                None => options.schema_map.find_displaced(schema).is_some(),
+                None => replication.schema_map.find_displaced(schema).is_some(),
             };
             if is_refused {
                 refused.insert(schema.clone());

@@ -12,15 +12,15 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::Target;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::record::FetchedRecord;
 use walbraid_reader::log::table_cache::Tables;
-use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceValue};
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Body, Envelope, Part, TableRef};
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_subscriber::sequences::catalog;
 use walbraid_subscriber::sequences::polls::PolledValues;
 use walbraid_subscriber::sequences::rows::{MappedDefinition, RowTracker, RowUpdates};
@@ -36,7 +36,7 @@ const VERSION_PAUSE_PER_ROW: Duration = Duration::from_micros(500);
 
 /// The sequences of the mapper's stream.
 pub(crate) struct SequenceWriter {
-    options: Arc<Options>,
+    replication: Arc<ReplicationSettings>,
     rows: RowTracker,
     polled: PolledValues,
     /// The polled values that may be in another stream's schema, in the order of the topic.
@@ -76,9 +76,12 @@ fn mapped_tables(part: &Part, targets: &[Target]) -> impl Iterator<Item = (Table
 
 impl SequenceWriter {
     /// `None` unless the options ask for sequences.
-    pub(crate) fn new(options: &Arc<Options>, metrics: &LaneMetrics) -> Option<Self> {
-        options.replicates_sequences.then(|| Self {
-            options: Arc::clone(options),
+    pub(crate) fn new(
+        replication: &Arc<ReplicationSettings>,
+        metrics: &LaneMetrics,
+    ) -> Option<Self> {
+        replication.replicates_sequences.then(|| Self {
+            replication: Arc::clone(replication),
             rows: RowTracker::default(),
             polled: PolledValues::default(),
             unexamined: VecDeque::new(),
@@ -118,7 +121,7 @@ impl SequenceWriter {
                 );
                 continue;
             };
-            let batch = OnPublisher::new(batch).rename(&self.options.schema_map);
+            let batch = OnPublisher::new(batch).rename(&self.replication.schema_map);
             // A round repeats every value.
             if batch.starts_round {
                 self.unexamined.clear();
@@ -145,7 +148,7 @@ impl SequenceWriter {
                 self.rows.scan(&part.tables, &part.changes, &mut updates);
             }
         }
-        if self.options.replicates_ddl {
+        if self.replication.replicates_ddl {
             let envelopes = records.iter().flat_map(|record| &record.envelope);
             let parts = envelopes.filter_map(|envelope| match &envelope.body {
                 Body::Part(part) => Some(part),
@@ -228,12 +231,12 @@ impl SequenceWriter {
         schemas: &mut SchemaGuard,
     ) -> Result<(), Failure> {
         while let Some(batch) = self.unexamined.front_mut() {
-            omit_refused(batch, &self.options, session, schemas).await?;
+            omit_refused(batch, &self.replication, session, schemas).await?;
             if batch.starts_round {
                 self.rows.forget_values();
             }
             if let Some(batch) = self.unexamined.pop_front() {
-                self.polled.receive(batch, &self.options);
+                self.polled.receive(batch, &self.replication);
             }
         }
         Ok(())
@@ -349,13 +352,15 @@ impl Drop for SequenceWriter {
 /// Removes the values of the sequences that are not the stream's to set.
 async fn omit_refused(
     batch: &mut SequenceBatch,
-    options: &Options,
+    replication: &ReplicationSettings,
     session: &Session,
     schemas: &mut SchemaGuard,
 ) -> Result<(), Failure> {
-    let is_admitted = |value: &SequenceValue| schemas.admits(&value.sequence.schema, options);
+    let is_admitted = |value: &SequenceValue| schemas.admits(&value.sequence.schema, replication);
     if !batch.values.iter().all(is_admitted) {
-        let refused = schemas.refuse_sequences(session, batch, options).await?;
+        let refused = schemas
+            .refuse_sequences(session, batch, replication)
+            .await?;
         let values = &mut batch.values;
         values.retain(|value| !refused.contains(&value.sequence.schema));
     }

@@ -1,23 +1,28 @@
 //! Logs, once for each table, that its changes are not applied.
 
-use walbraid_reader::config::Options;
-use walbraid_schemas::sql::extensions::is_scheduler_name;
-use walbraid_schemas::recent::RecentMap;
+use lru::LruCache;
 use walbraid_schemas::Table;
+use walbraid_schemas::process::CACHED_TABLES_MAX;
+use walbraid_schemas::sql::extensions::is_scheduler_name;
 use walbraid_schemas::sql::quote;
+use walbraid_subscriber::config::ReplicationSettings;
 
 /// The tables that have been logged. Maintenance tools keep creating new names.
-#[derive(Default)]
-pub(crate) struct SkippedTableLog(RecentMap<String, ()>);
+pub(crate) struct SkippedTableLog(LruCache<String, ()>);
+
+impl Default for SkippedTableLog {
+    fn default() -> Self {
+        Self(LruCache::sparse(CACHED_TABLES_MAX))
+    }
+}
 
 impl SkippedTableLog {
-    pub(crate) fn report(&mut self, table: &Table, options: &Options) {
-        self.0.trim();
+    pub(crate) fn report(&mut self, table: &Table, replication: &ReplicationSettings) {
         let name = quote::readable(&table.schema, &table.name);
-        if self.0.insert(name.clone(), ()).is_some() {
+        if self.0.put(name.clone(), ()).is_some() {
             return;
         }
-        match options.excludes(&table.schema, &table.name) {
+        match replication.excludes(&table.schema, &table.name) {
             true => tracing::info!(
                 event = "table_skipped",
                 "skipping table {name}: it matches consumer.exclude_tables"

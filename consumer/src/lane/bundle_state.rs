@@ -2,13 +2,13 @@
 
 use walbraid_apply::engine::Engine;
 use walbraid_kafka::topic::SchemaScan;
-use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::table_cache::Tables;
-use walbraid_reader::metrics::DependenceMetrics;
 use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::database::fence::PROMOTED_EPOCH;
 use walbraid_subscriber::marks::MarkTracker;
+use walbraid_subscriber::metrics::DependenceMetrics;
 
 use crate::intake::admission::Admission;
 use crate::intake::catalog_session::CatalogSession;
@@ -62,27 +62,33 @@ impl BundleState {
         let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition())
             .or_in(lane.partitions().into_iter().skip(1));
         let tables_marked = lane.metrics.tables_out_of_sync.clone();
-        let mut marks = MarkTracker::new(&lane.stream, (*lane.options).clone(), tables_marked);
+        let mut marks = MarkTracker::new(
+            &lane.stream,
+            (*lane.config.replication).clone(),
+            tables_marked,
+        );
         marks.is_leader = lane.bundle.is_leader();
         marks.inventory_gap.clone_from(&lane.inventory_gap);
-        let tables = Tables::with_options(
-            &config.registry,
-            &lane.options.registry,
-            topic,
+        let tables = Tables::new(
+            &config.kafka,
             Some(copies),
-            lane.options.schema_map.clone(),
+            lane.config.replication.schema_map.clone(),
         )?;
         let name = application_name(&config.stream, lane.number, "catalogue");
         let catalog = CatalogWatcher::new(
             CatalogSession::new(&config.subscriber, name, lane.metrics.clone()),
-            TableRules::new(&config.apply, &lane.options, lane.bundle.has_peers()),
+            TableRules::new(
+                &config.apply,
+                &lane.config.replication,
+                lane.bundle.has_peers(),
+            ),
             SchemaGuard::new(&config.stream),
         );
         let admission = Admission::new(&config.stream, &lane.bundle.lanes);
         let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);
         let intake = || DdlIntake::new(lane.ddl(), lane.stream.start_lsn);
-        mapper.ddl = lane.options.replicates_ddl.then(intake);
-        mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
+        mapper.ddl = lane.config.replication.replicates_ddl.then(intake);
+        mapper.sequences = SequenceWriter::new(&lane.config.replication, &lane.metrics);
         Ok(Self {
             epoch: if lane.is_promotion() {
                 PROMOTED_EPOCH

@@ -7,13 +7,13 @@ use std::time::{Instant, SystemTime};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use walbraid_reader::config::{Bundle, Config, Options, Workers};
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::fetch::CommitDecision;
 use walbraid_reader::log::group::Group;
 use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
-use walbraid_reader::metrics::{LaneMetrics, Metrics};
 use walbraid_schemas::error::Stop;
+use walbraid_subscriber::config::{Bundle, ConsumerConfig, ReplicationSettings, Workers};
+use walbraid_subscriber::metrics::{LaneMetrics, Metrics};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::ddl::DdlContext;
@@ -54,8 +54,7 @@ pub(crate) enum BundleRole {
 
 /// What stays the same while a lane is assigned to this process.
 pub(crate) struct LaneContext {
-    pub(crate) config: Arc<Config>,
-    pub(crate) options: Arc<Options>,
+    pub(crate) config: Arc<ConsumerConfig>,
     pub(crate) stream: Stream,
     pub(crate) database_oid: u32,
     /// The lowest lane of the bundle.
@@ -100,8 +99,7 @@ pub(crate) struct LaneContext {
 impl LaneContext {
     /// The context of a lane that was just assigned.
     pub(crate) fn new(
-        config: &Arc<Config>,
-        options: &Arc<Options>,
+        config: &Arc<ConsumerConfig>,
         stream: &Stream,
         database_oid: u32,
         share: &BundleShare,
@@ -109,11 +107,11 @@ impl LaneContext {
         all_metrics: &Metrics,
     ) -> Self {
         let (bundle, number) = (&share.bundle, share.bundle.first());
-        let mut own = Config::clone(config);
+        let mut own = ConsumerConfig::clone(config);
         (own.apply.workers, own.apply.memory_bytes) = (share.workers, share.memory_bytes);
         let config = &Arc::new(own);
         let mut metrics = all_metrics.lane(number);
-        if needs_merge(bundle, options, &role) {
+        if needs_merge(bundle, &config.replication, &role) {
             // The ledger reports these for each lane.
             (
                 metrics.transactions,
@@ -130,7 +128,6 @@ impl LaneContext {
         Self {
             assigned,
             config: Arc::clone(config),
-            options: Arc::clone(options),
             stream: stream.clone(),
             database_oid,
             number,
@@ -141,7 +138,7 @@ impl LaneContext {
             clients: clients(config),
             role,
             input: BundleInput::Log(ReleaseRule {
-                delay: options.delay,
+                delay: config.replication.delay,
                 ..ReleaseRule::default()
             }),
             input_end: Arc::default(),
@@ -178,14 +175,13 @@ impl LaneContext {
 
     /// Whether the log is read through the merge from the start.
     pub(crate) fn needs_merge(&self) -> bool {
-        needs_merge(&self.bundle, &self.options, &self.role)
+        needs_merge(&self.bundle, &self.config.replication, &self.role)
     }
 
     /// The context of the loader that runs beside this lane.
     pub(crate) fn loader(&self) -> LoaderContext {
         LoaderContext {
             config: Arc::clone(&self.config),
-            options: Arc::clone(&self.options),
             stream: self.stream.clone(),
             database_oid: self.database_oid,
             owner: self.owner,
@@ -199,9 +195,8 @@ impl LaneContext {
         let origins = streams::origins(self.database_oid, &self.stream, 0);
         DdlContext {
             config: Arc::clone(&self.config),
-            options: Arc::clone(&self.options),
             lane: self.number,
-            origin: (self.options.needs_origins()).then(|| origins.schema_changes()),
+            origin: (self.config.replication.needs_origins()).then(|| origins.schema_changes()),
             metrics: self.metrics.ddl(),
             lane_metrics: self.metrics.clone(),
         }
@@ -242,14 +237,14 @@ impl LaneContext {
 }
 
 /// Only the merge applies a release rule.
-fn needs_merge(bundle: &Bundle, options: &Options, role: &BundleRole) -> bool {
-    bundle.lane_count > 1 || options.is_delayed() || !matches!(role, BundleRole::Member(_))
+fn needs_merge(bundle: &Bundle, replication: &ReplicationSettings, role: &BundleRole) -> bool {
+    bundle.lane_count > 1 || replication.is_delayed() || !matches!(role, BundleRole::Member(_))
 }
 
-pub(crate) fn clients(config: &Config) -> Clients {
+pub(crate) fn clients(config: &ConsumerConfig) -> Clients {
     Clients {
         properties: config.kafka.properties.clone(),
-        group_id: config.group_id(),
+        group_id: config.kafka.group_id.clone(),
         queue_bytes: config.queue_bytes(),
     }
 }

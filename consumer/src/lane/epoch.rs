@@ -32,12 +32,12 @@ use walbraid_apply::engine::{Engine, Status};
 use walbraid_apply::protocol::action::{Action, Report, TakeOver};
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::scheduler::WorkerId;
-use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::seek::Start;
 use walbraid_schemas::envelope::lanes::Layout;
-use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::error::Stop;
+use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::fan_out::waive_earlier_prepare;
@@ -111,8 +111,12 @@ pub(super) async fn run(
         .await
         .ok_or(Failure::Shutdown)?;
     is_current?;
-    let entered =
-        stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, &lane.options, limit));
+    let entered = stop.run_until_cancelled(gate::enter(
+        &sql,
+        &lane.stream.name,
+        &lane.config.replication,
+        limit,
+    ));
     let parked = entered.await.ok_or(Failure::Shutdown)??;
     if let Some(mapper) = &mut retained.mapper {
         mapper.catalog.set_parked(parked);
@@ -503,7 +507,10 @@ impl Epoch<'_> {
             Action::Remerge => {
                 self.retained.is_merged = true;
                 self.retained.wider = self.wider.take();
-                self.end = Some(self.input_end.map_or(EpochEnd::Remerge, EpochEnd::InputEnded));
+                self.end = Some(
+                    self.input_end
+                        .map_or(EpochEnd::Remerge, EpochEnd::InputEnded),
+                );
             }
             Action::Stop(stop) => self.end = Some(self.stopped(*stop)),
         }

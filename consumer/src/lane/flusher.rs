@@ -26,11 +26,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio_postgres::types::{PgLsn, Type};
 use walbraid_apply::protocol::event::Event;
-use walbraid_apply::schedule::scheduler::WorkerId;
-use walbraid_reader::config::Ack;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::error::Stop;
+use walbraid_subscriber::config::Ack;
 use walbraid_subscriber::database::flush::flush_wal;
 use walbraid_subscriber::store::lanes::progress;
 use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
@@ -374,8 +373,7 @@ impl Flusher {
                 Some(bundle) => bundle.write(sql, &row, &self.held, self.flushed).await,
                 None => {
                     (row.state, row.since) = self.held.resolve(*lane, &row);
-                    row.write(sql, ownership, self.flushed)
-                        .await
+                    row.write(sql, ownership, self.flushed).await
                 }
             }
         };

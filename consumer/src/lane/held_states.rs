@@ -88,9 +88,9 @@ impl HeldStates {
         self.pass(applied);
         let entries = &mut *self.lock();
         let stored = |stop: &Stop| {
-let mut identity = stop.identify();
-identity.cause = legible(&entries.encoding, identity.cause);
-identity
+            let mut identity = stop.identify();
+            identity.cause = legible(&entries.encoding, identity.cause);
+            identity
         };
         let now = SystemTime::now();
         let stops = lanes.iter().map(|&lane| {

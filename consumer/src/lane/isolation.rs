@@ -7,9 +7,9 @@
 use std::time::{Duration, Instant};
 
 use walbraid_apply::engine::Status;
-use walbraid_reader::config::LaneOrder;
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_schemas::{Lsn, StopKind};
+use walbraid_subscriber::config::LaneOrder;
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use crate::lane::context::LaneContext;

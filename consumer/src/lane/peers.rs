@@ -16,8 +16,8 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 use walbraid_apply::engine::{Activity, Engine, Watermark};
 use walbraid_apply::protocol::event::Event;
-use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::watermarks::{RowKey, WatermarkTable};
 

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::Status;
-use walbraid_reader::config::application_name;
 use walbraid_reader::error::repair::{FIXED_AFTER_IDLE, RepairAttempts};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::error::stored_text::remove_restart_clause;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::database::{holder, side_session};
 use walbraid_subscriber::store::lanes::stops;
 use walbraid_subscriber::store::schema;
@@ -42,7 +42,7 @@ fn is_repairable(kind: StopKind) -> bool {
 
 /// Whether the bundle is retried after an error of this kind outside a transaction.
 pub(super) fn waits_for_repair(lane: &LaneContext, kind: StopKind) -> bool {
-    lane.options.waits_on_error && is_repairable(kind)
+    lane.config.replication.waits_on_error && is_repairable(kind)
 }
 
 /// Whether the bundle is retried after its engine stopped with an error of this kind.
@@ -54,7 +54,9 @@ pub(super) fn is_retried(lane: &LaneContext, kind: StopKind) -> bool {
 pub(super) fn advise(stop: &Stop, is_retried: bool) -> Stop {
     let mut sentences = Vec::from_iter(stop.hint.clone());
     if is_repairable(stop.kind) {
-        sentences.iter_mut().for_each(|hint| *hint = remove_restart_clause(hint));
+        sentences
+            .iter_mut()
+            .for_each(|hint| *hint = remove_restart_clause(hint));
         if is_retried {
             sentences.push(RETRY_NOTE.to_owned());
         } else if stop.hint.is_some() {
@@ -237,16 +239,28 @@ mod tests {
             cause: String::new(),
         };
         for (kind, hint, is_retried, expected) in [
-            (Conflict, "Do it.", false, "Do it. Then restart the consumer."),
+            (
+                Conflict,
+                "Do it.",
+                false,
+                "Do it. Then restart the consumer.",
+            ),
             (Conflict, "Do it.", true, &retried),
             (Conflict, "Do it, and restart the consumer.", true, &retried),
-            (Conflict, "Do, restart the consumer, and see.", false, "Do, and see. Then restart the consumer."),
+            (
+                Conflict,
+                "Do, restart the consumer, and see.",
+                false,
+                "Do, and see. Then restart the consumer.",
+            ),
             (Undecodable, "Do it.", false, "Do it."),
         ] {
             let stop = Stop::new(kind, "").hint(hint);
             assert_eq!(advise(&stop, is_retried).hint.unwrap(), expected);
             assert_eq!(
-                advise(&stop.at_transaction(failed.clone()), is_retried).hint.unwrap(),
+                advise(&stop.at_transaction(failed.clone()), is_retried)
+                    .hint
+                    .unwrap(),
                 format!("{expected} To discard transaction 7, run: walbraid skip --lsn 0/10")
             );
         }

@@ -106,7 +106,9 @@ impl BundleSupervisor {
                     self.pause_after(&error, began.elapsed(), &stop).await?;
                     continue;
                 }
-                Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => return Err(advise(&stop, false)),
+                Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
+                    return Err(advise(&stop, false));
+                }
                 Ok(EpochEnd::Again(reason)) => {
                     tracing::info!(
                         event = "lane_retaken",

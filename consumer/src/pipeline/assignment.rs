@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use walbraid_reader::config::{Config, LaneOrder, Options};
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_subscriber::config::{ConsumerConfig, LaneOrder};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
 
@@ -55,20 +55,14 @@ impl MemberAssignment {
     }
 
     /// The bundles that should run.
-    pub(super) fn shares(&self, config: &Config, options: &Options) -> Vec<BundleShare> {
-        let (layout, order) = (&self.layout, self.order(options.lane_order));
+    pub(super) fn shares(&self, config: &ConsumerConfig) -> Vec<BundleShare> {
+        let (layout, order) = (&self.layout, self.order(config.replication.lane_order));
         if order == LaneOrder::Total || layout.lane_count == 1 {
             let whole = || plan::whole(&config.apply, layout.lane_count, order);
             return Vec::from_iter(self.partitions.contains(&0).then(whole));
         }
         let lanes = Vec::from_iter(self.partitions.range(..layout.lane_count).copied());
-        plan::divide(
-            &config.apply,
-            options.workers_total,
-            layout,
-            &lanes,
-            &self.isolated,
-        )
+        plan::divide(&config.apply, layout, &lanes, &self.isolated)
     }
 
     /// Why the member applies nothing.
@@ -91,7 +85,10 @@ impl MemberAssignment {
 
 /// Waits until the layout differs from `known`, or dependency order is confirmed. Returns the
 /// layout, and whether its order is confirmed.
-pub(super) async fn watch(config: Arc<Config>, known: StoredLayout) -> (StoredLayout, bool) {
+pub(super) async fn watch(
+    config: Arc<ConsumerConfig>,
+    known: StoredLayout,
+) -> (StoredLayout, bool) {
     loop {
         match poll(&config, known).await {
             Ok(news) => return news,
@@ -104,7 +101,10 @@ pub(super) async fn watch(config: Arc<Config>, known: StoredLayout) -> (StoredLa
     }
 }
 
-async fn poll(config: &Config, mut known: StoredLayout) -> Result<(StoredLayout, bool), Failure> {
+async fn poll(
+    config: &ConsumerConfig,
+    mut known: StoredLayout,
+) -> Result<(StoredLayout, bool), Failure> {
     let (options, limit) = (config.subscriber.side(), config.subscriber.answer_limit());
     let name = format!("walbraid {} standby", config.stream);
     let sql = in_time(limit, side_session::open(&options, &name)).await?;

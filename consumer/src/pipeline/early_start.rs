@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::holder::lock_as_starting;
 use walbraid_subscriber::database::side_session;
 
@@ -29,7 +29,7 @@ pub(super) struct EarlyStart {
 }
 
 impl EarlyStart {
-    pub(super) fn request(config: &Arc<Config>) -> Self {
+    pub(super) fn request(config: &Arc<ConsumerConfig>) -> Self {
         let mut start = Self::default();
         let config = Arc::clone(config);
         let granted = Arc::clone(&start.granted);
@@ -48,7 +48,7 @@ impl EarlyStart {
     }
 }
 
-async fn claim_lane(config: &Config, granted: &Notify) -> Result<(), Failure> {
+async fn claim_lane(config: &ConsumerConfig, granted: &Notify) -> Result<(), Failure> {
     let stream = &config.stream;
     let name = format!("walbraid {stream} start");
     let limit = config.subscriber.answer_limit();

@@ -3,13 +3,10 @@
 //! Every engine needs a worker, a replication origin and several connections. The subscriber's
 //! limits apply to all members together, so a member's part is its part of the lanes.
 
-use walbraid_reader::config::{Apply, Bundle, LaneOrder, Workers};
+use walbraid_subscriber::config::{Apply, Bundle, LaneOrder, Workers};
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use crate::lane::context::BundleShare;
-
-/// The default of `workers_total`.
-const WORKERS_TOTAL: usize = 8;
 
 /// An engine with one worker uses up to five connections. Half of them stay free for others.
 const CONNECTIONS_PER_BUNDLE: usize = 10;
@@ -33,14 +30,12 @@ pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> BundleS
 /// lane gets an additional bundle with one worker while origins last, and the newest share one.
 pub(super) fn divide(
     apply: &Apply,
-    workers_total: Option<usize>,
     layout: &StoredLayout,
     lanes: &[u32],
     isolated: &[u32],
 ) -> Vec<BundleShare> {
     let own_part = |of_all: usize| of_all * lanes.len() / layout.lane_count as usize;
-    let workers_total = workers_total.unwrap_or(apply.workers.most().max(WORKERS_TOTAL));
-    let workers = workers_total.min(own_part(layout.origins)).max(1);
+    let workers = apply.workers_total.min(own_part(layout.origins)).max(1);
     let count = workers
         .min(lanes.len())
         .min(own_part(layout.max_connections / CONNECTIONS_PER_BUNDLE))
@@ -79,7 +74,27 @@ pub(super) fn divide(
 
 #[cfg(test)]
 mod tests {
+    use walbraid_subscriber::config::{Ack, OnMissing};
+
     use super::*;
+
+    fn build_apply() -> Apply {
+        Apply {
+            workers: Workers::Fixed(1),
+            workers_total: 8,
+            parallel_safe: Vec::new(),
+            resolver: true,
+            group_transactions_max: 2_048,
+            on_missing: OnMissing::Skip,
+            ack: Ack::Flushed,
+            truncate_cascade: false,
+            flush_interval_ms: 1_000,
+            prepared_age_warning_ms: 600_000,
+            memory_bytes: 64 << 20,
+            run_idle_timeout_ms: 60_000,
+            spare_ms: 60_000,
+        }
+    }
 
     fn layout(lane_count: u32) -> StoredLayout {
         StoredLayout {
@@ -97,28 +112,31 @@ mod tests {
     fn isolated_lanes_have_their_own_bundles_while_origins_last() {
         let lanes = Vec::from_iter(0..16);
         let isolation_bundles = |workers_total| -> Vec<Vec<u32>> {
-            let apply = Apply::default();
-            let shares = divide(&apply, workers_total, &layout(16), &lanes, &[9, 7, 2]);
+            let apply = Apply {
+                workers_total,
+                ..build_apply()
+            };
+            let shares = divide(&apply, &layout(16), &lanes, &[9, 7, 2]);
             let isolated = shares.into_iter().filter(|share| share.is_isolated);
             isolated.map(|share| share.bundle.lanes).collect()
         };
-        assert_eq!(isolation_bundles(Some(2)), [[9], [7], [2]]);
-        assert_eq!(isolation_bundles(Some(8)), [&[9][..], &[2, 7]]);
-        assert_eq!(isolation_bundles(Some(10)), [[2, 7, 9]]);
+        assert_eq!(isolation_bundles(2), [[9], [7], [2]]);
+        assert_eq!(isolation_bundles(8), [&[9][..], &[2, 7]]);
+        assert_eq!(isolation_bundles(10), [[2, 7, 9]]);
     }
 
     #[test]
     fn members_cover_each_lane_once_within_the_default_limits() {
         let apply = Apply {
             workers: Workers::Auto { most: 8 },
-            ..Apply::default()
+            ..build_apply()
         };
         for (lane_count, members) in (2..=64).flat_map(|lanes| (1..=5).map(move |n| (lanes, n))) {
             let layout = layout(lane_count);
             let (mut covered, mut origins) = (Vec::new(), 0);
             for member in 0..members {
                 let own: Vec<u32> = (0..lane_count).filter(|n| n % members == member).collect();
-                let shares = divide(&apply, None, &layout, &own, &[]);
+                let shares = divide(&apply, &layout, &own, &[]);
                 let workers: usize = shares.iter().map(|one| one.workers.most()).sum();
                 let memory: usize = shares.iter().map(|one| one.memory_bytes).sum();
                 assert!(workers <= 8 && memory <= apply.memory_bytes);

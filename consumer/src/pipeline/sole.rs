@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use walbraid_reader::config::{Config, LaneOrder, Options};
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::fetch::CommitDecision;
 use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::config::{ConsumerConfig, LaneOrder};
 use walbraid_subscriber::database::fence::{self, LaneKey, PROMOTED_EPOCH};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::store::lanes::layout;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 use walbraid_wire::Sql;
@@ -32,8 +32,7 @@ use crate::table_sync::{loader, settled_holders};
 
 /// The only consumer of a stream.
 pub struct SoleConsumer {
-    config: Arc<Config>,
-    options: Arc<Options>,
+    config: Arc<ConsumerConfig>,
     known: StreamSetup,
     metrics: Metrics,
     role: BundleRole,
@@ -44,13 +43,14 @@ pub struct SoleConsumer {
 
 impl SoleConsumer {
     /// Reads the stream's setup from the subscriber.
-    pub async fn open(config: &Config, options: &Options, metrics: Metrics) -> Result<Self, Stop> {
-        let (config, mut options) = (config.clone(), options.clone());
-        (options.delay, options.waits_on_error) = (Duration::ZERO, false);
+    pub async fn open(config: &ConsumerConfig, metrics: Metrics) -> Result<Self, Stop> {
+        let mut config = config.clone();
+        let replication = Arc::make_mut(&mut config.replication);
+        replication.delay = Duration::ZERO;
+        replication.waits_on_error = false;
         Ok(Self {
-            known: stream_setup::read(&config, &options.schema_map).await?,
+            known: stream_setup::read(&config, &config.replication.schema_map).await?,
             config: Arc::new(config),
-            options: Arc::new(options),
             metrics,
             role: BundleRole::Sole,
             owner: Uuid::new_v4(),
@@ -152,7 +152,7 @@ impl SoleConsumer {
 
     fn build_index_builder(&self) -> IndexBuilder {
         let stream = (&self.known.stream, self.known.database_oid);
-        IndexBuilder::new(&self.config, &self.options, stream, &self.metrics)
+        IndexBuilder::new(&self.config, stream, &self.metrics)
     }
 
     fn build_context(&self) -> LaneContext {
@@ -164,7 +164,6 @@ impl SoleConsumer {
         );
         let mut context = LaneContext::new(
             &self.config,
-            &self.options,
             &known.stream,
             known.database_oid,
             &share,

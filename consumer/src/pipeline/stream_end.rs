@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
@@ -12,7 +12,7 @@ use walbraid_subscriber::store::streams::{self, StreamEnd};
 const END_PATIENCE_MS: u64 = 5_000;
 
 /// Replaces a fenced consumer's error with one that says how the stream ended, if it has.
-pub(super) async fn explain_end(config: &Config, stop: Stop) -> Stop {
+pub(super) async fn explain_end(config: &ConsumerConfig, stop: Stop) -> Stop {
     if stop.kind != StopKind::LaneOwnedElsewhere {
         return stop;
     }
@@ -23,7 +23,7 @@ pub(super) async fn explain_end(config: &Config, stop: Stop) -> Stop {
     }
 }
 
-async fn read_end(config: &Config) -> Result<Option<StreamEnd>, Failure> {
+async fn read_end(config: &ConsumerConfig) -> Result<Option<StreamEnd>, Failure> {
     let name = format!("walbraid {} end", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     let end = streams::read_end(&sql, &config.stream).await;

@@ -2,12 +2,12 @@
 
 use futures_util::future::join5;
 use tokio_util::sync::CancellationToken;
-use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_reader::log::fetch::Reader;
 use walbraid_reader::log::topic;
 use walbraid_schemas::Stop;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
 use walbraid_subscriber::store::streams::{self, Stream};
@@ -26,7 +26,7 @@ pub(super) struct StreamSetup {
 
 /// Waits for servers that are out of reach; `None` if `shutdown` came first.
 pub(super) async fn prepare(
-    config: &Config,
+    config: &ConsumerConfig,
     map: &SchemaMap,
     shutdown: &CancellationToken,
 ) -> Result<Option<StreamSetup>, Stop> {
@@ -54,7 +54,7 @@ pub(super) async fn prepare(
 }
 
 /// Reads, and only reads, what setup has made.
-async fn look(config: &Config, map: &SchemaMap) -> Result<StreamSetup, Failure> {
+async fn look(config: &ConsumerConfig, map: &SchemaMap) -> Result<StreamSetup, Failure> {
     let mut known = in_time(config.subscriber.answer_limit(), read(config, map)).await?;
     renamed::follow(config, &clients(config), &mut known.stream).await?;
     let topic = &known.stream.topic;
@@ -64,7 +64,7 @@ async fn look(config: &Config, map: &SchemaMap) -> Result<StreamSetup, Failure> 
 }
 
 /// Fails if the stream was set up with another map than `map`.
-pub(super) async fn read(config: &Config, map: &SchemaMap) -> Result<StreamSetup, Failure> {
+pub(super) async fn read(config: &ConsumerConfig, map: &SchemaMap) -> Result<StreamSetup, Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::upgrade(&sql).await?;
@@ -87,7 +87,7 @@ pub(super) async fn read(config: &Config, map: &SchemaMap) -> Result<StreamSetup
     })
 }
 
-pub(super) async fn partitions(config: &Config, topic: &str) -> Result<usize, Failure> {
+pub(super) async fn partitions(config: &ConsumerConfig, topic: &str) -> Result<usize, Failure> {
     let reader = Reader::open(&clients(config), topic, 0)?;
     let partitions = reader.partitions().await;
     reader.close().await;

@@ -29,29 +29,8 @@ pub struct Deferred {
     pub is_table_key: bool,
 }
 
-/// Stores a statement to run after the load of `table`, or once all tables are ready. Statements
-/// run in the order stored, each in its own transaction, with `search_path = pg_catalog`.
-pub async fn defer(
-    sql: &Sql,
-    stream: &str,
-    table: Option<&TableName>,
-    statement: &str,
-) -> Result<(), Failure> {
-    store::insert(sql, stream, table, statement, None).await
-}
-
-/// Like [`defer`], with the statement's facts. It needs schema version 6.
-pub async fn defer_statement(
-    sql: &Sql,
-    stream: &str,
-    table: Option<&TableName>,
-    statement: &DeferredStatement,
-) -> Result<(), Failure> {
-    let (text, facts) = (statement.encode(), describe_statement(statement));
-    store::insert(sql, stream, table, &text, Some(&facts)).await
-}
-
-/// Like [`defer_statement`] for each table and statement, in order.
+/// Stores statements to run after the load of their table, or once all tables are ready. They run
+/// in the order stored, each in its own transaction, with `search_path = pg_catalog`.
 pub async fn defer_statements(
     sql: &Sql,
     stream: &str,
@@ -61,7 +40,7 @@ pub async fn defer_statements(
         let mut rows = Vec::new();
         for (table, statement) in batch {
             let facts = describe_statement(statement);
-            rows.push((table.as_ref(), statement.encode(), facts));
+            rows.push((table.as_ref(), statement.sql.clone(), facts));
         }
         store::insert_all(sql, stream, &rows).await?;
     }
@@ -114,12 +93,11 @@ pub async fn deferred(sql: &Sql, stream: &str) -> Result<Vec<Deferred>, Failure>
 pub(crate) fn read_statement(row: &DeferredRow) -> DeferredStatement {
     match &row.facts {
         Some(facts) => assemble_statement(&row.statement, facts),
-        None => DeferredStatement::decode(&row.statement),
+        None => DeferredStatement::parse_released(&row.statement),
     }
 }
 
-fn assemble_statement(text: &str, facts: &DeferredFacts) -> DeferredStatement {
-    let sql = DeferredStatement::strip_header(text);
+fn assemble_statement(sql: &str, facts: &DeferredFacts) -> DeferredStatement {
     let mut statement = DeferredStatement::unrelated(sql.to_owned());
     statement.uses.extend(facts.uses.iter().map(join_name));
     statement.checked_key.clone_from(&facts.checked_key);
@@ -148,7 +126,7 @@ fn assemble_build(facts: &DeferredFacts) -> Option<IndexBuild> {
     Some(build)
 }
 
-fn describe_statement(statement: &DeferredStatement) -> DeferredFacts {
+pub(crate) fn describe_statement(statement: &DeferredStatement) -> DeferredFacts {
     DeferredFacts {
         kind: if statement.is_table_key {
             DeferredKind::TableKey
@@ -191,38 +169,39 @@ fn join_name((schema, name): &NamePair) -> TableName {
 mod tests {
     use super::*;
 
-    const BUILD: &str = concat!(
-        r#"-- walbraid {"build":{"commit_lsn":16,"definition":"(c)","follow_ups":["SELECT"],"#,
-        r#""index":{"name":"i","schema":"a"},"parent":"a.j","table":{"name":"t","schema":"a"},"#,
-        r#""target":{"name":"r","schema":"a"},"unique":true},"checked_key":null,"#,
-        r#""uses":[{"name":"t","schema":"a"}]}"#,
-        "\nSELECT 1"
-    );
-    const TABLE_KEY: &str =
-        "-- walbraid {\"checked_key\":null,\"is_table_key\":true,\"uses\":[]}\nSELECT 1";
-    const FOREIGN_KEY: &str = "ALTER TABLE a.t ADD CONSTRAINT k FOREIGN KEY (c) REFERENCES a.u";
-
     #[test]
     fn a_statement_with_facts_is_the_same_whatever_its_text() {
-        for (stored, kind) in [
-            (BUILD, DeferredKind::IndexBuild),
-            (TABLE_KEY, DeferredKind::TableKey),
-            (FOREIGN_KEY, DeferredKind::Statement),
-        ] {
-            let mut expected = DeferredStatement::decode(stored);
-            let facts = match &expected.build {
-                Some(build) => describe_build(build),
-                None => describe_statement(&expected),
-            };
-            assert_eq!(facts.kind, kind, "{stored}");
-            for (text, sql) in [
-                (BUILD, "SELECT 1"),
-                (TABLE_KEY, "SELECT 1"),
-                (FOREIGN_KEY, FOREIGN_KEY),
-                ("ALTER INDEX x.y", "ALTER INDEX x.y"),
+        let name = |name| TableName::new("a", name);
+        let build = IndexBuild {
+            index: name("i"),
+            table: name("t"),
+            target: Some(name("r")),
+            commit_lsn: Lsn(16),
+            uses: [name("t")].into(),
+            follow_ups: vec!["SELECT".to_owned()],
+            parent: Some("a.j".to_owned()),
+            is_unique: true,
+            definition: "(c)".to_owned(),
+        };
+        let foreign_key = "ALTER TABLE a.t ADD CONSTRAINT k FOREIGN KEY (c) REFERENCES a.u";
+        let table_key = DeferredStatement {
+            is_table_key: true,
+            ..DeferredStatement::default()
+        };
+        for sql in ["SELECT 1", foreign_key, "ALTER INDEX x.y"] {
+            assert_eq!(
+                assemble_statement(sql, &describe_build(&build))
+                    .build
+                    .as_ref(),
+                Some(&build)
+            );
+            for mut expected in [
+                table_key.clone(),
+                DeferredStatement::parse_released(foreign_key),
             ] {
+                let facts = describe_statement(&expected);
                 sql.clone_into(&mut expected.sql);
-                assert_eq!(assemble_statement(text, &facts), expected, "{text}");
+                assert_eq!(assemble_statement(sql, &facts), expected, "{sql}");
             }
         }
     }

@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_apply::mapping::Mapped;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure, in_time};
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Table;
 use walbraid_schemas::avro::fingerprint;
+use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::database::catalog::Session;
 pub(crate) use walbraid_subscriber::database::locks::lock_requests;
 pub(crate) use walbraid_subscriber::store::lanes::copies::require_owner;
@@ -104,7 +104,7 @@ pub(crate) async fn map_parked(sql: &Sql, id: i32, table: &Table) -> Result<Mapp
 pub(crate) async fn enter(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
     limit: Option<Duration>,
 ) -> Result<ParkedTables, Failure> {
     let key = lock_key(stream);
@@ -130,18 +130,18 @@ pub(crate) async fn enter(
             since = Instant::now();
         }
     }
-    in_time(limit, read_parked(sql, stream, options)).await
+    in_time(limit, read_parked(sql, stream, replication)).await
 }
 
 /// The tables that are not ready.
 pub(crate) async fn read_parked(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
 ) -> Result<ParkedTables, Failure> {
     Ok(ParkedTables {
         ids: table_sync::read_unready_ids(sql, stream).await?,
-        filling_stream: options.snapshot.initial.then(|| stream.to_owned()),
+        filling_stream: replication.snapshot.initial.then(|| stream.to_owned()),
     })
 }
 
@@ -166,7 +166,7 @@ pub(crate) async fn pause(
 /// An epoch's periodic check for work for the loader and the index builder, and for a loader that
 /// waits at the gate.
 pub(crate) struct GateWatch {
-    options: Arc<Options>,
+    replication: Arc<ReplicationSettings>,
     loader: Arc<Notify>,
     index_builder: Arc<Notify>,
     /// Cancelled when the epoch must end.
@@ -178,12 +178,12 @@ pub(crate) struct GateWatch {
 
 impl GateWatch {
     pub(crate) fn new(
-        options: &Arc<Options>,
+        replication: &Arc<ReplicationSettings>,
         loader: &Arc<Notify>,
         index_builder: &Arc<Notify>,
     ) -> Self {
         Self {
-            options: Arc::clone(options),
+            replication: Arc::clone(replication),
             loader: Arc::clone(loader),
             index_builder: Arc::clone(index_builder),
             pause: CancellationToken::new(),
@@ -207,10 +207,10 @@ impl GateWatch {
         if work.has_index_builds {
             self.index_builder.notify_one();
         }
-        let may_repair = work.has_marks && self.options.snapshot.initial;
+        let may_repair = work.has_marks && self.replication.snapshot.initial;
         if work.copies > 0
             || work.has_ddl
-            || may_repair && !due(sql, stream, &self.options).await?.is_empty()
+            || may_repair && !due(sql, stream, &self.replication).await?.is_empty()
         {
             self.loader.notify_one();
             let interval = (POLL_PER_TABLE * work.copies).clamp(BUSY_POLL, IDLE_POLL);

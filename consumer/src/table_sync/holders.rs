@@ -5,7 +5,6 @@ use std::time::Duration;
 use walbraid_reader::error::Failure;
 use walbraid_subscriber::database::holder::{Holder, holders, waiting_holders};
 use walbraid_subscriber::store::lanes::copies::may_be_paused;
-use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 const RETRIES: u32 = 10;
@@ -21,15 +20,13 @@ pub async fn settled_holders(sql: &Sql, stream: &str) -> Result<Vec<Holder>, Fai
 }
 
 async fn await_holders(sql: &Sql, stream: &str) -> Result<Vec<Holder>, Failure> {
-    if schema::supports(sql, SchemaFeature::TableSync).await? {
-        for _ in 0..RETRIES {
-            let found = holders(sql, stream).await?;
-            let held: Vec<i64> = found.iter().map(|holder| holder.lane.into()).collect();
-            if !may_be_paused(sql, stream, &held).await? {
-                return Ok(found);
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
+    for _ in 0..RETRIES {
+        let found = holders(sql, stream).await?;
+        let held: Vec<i64> = found.iter().map(|holder| holder.lane.into()).collect();
+        if !may_be_paused(sql, stream, &held).await? {
+            return Ok(found);
         }
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
     holders(sql, stream).await
 }

@@ -2,7 +2,8 @@
 
 use walbraid_catalog::IndexBuild;
 use walbraid_reader::error::Failure;
-pub use walbraid_subscriber::store::deferred::builds::{cancel_all, interrupt_all};
+pub use walbraid_subscriber::store::deferred::builds::cancel_all;
+pub(crate) use walbraid_subscriber::store::deferred::builds::interrupt_all;
 pub(crate) use walbraid_subscriber::store::deferred::builds::{claim, interrupt, take_over};
 use walbraid_subscriber::store::deferred::{self, builds};
 use walbraid_subscriber::store::table_sync::read_unready;
@@ -50,14 +51,20 @@ pub async fn read_pending_indexes(sql: &Sql, stream: &str) -> Result<Vec<Pending
 
 /// Stores a new build.
 pub(crate) async fn insert(sql: &Sql, stream: &str, build: &IndexBuild) -> Result<(), Failure> {
-    let (text, facts) = (build.encode(), describe_build(build));
-    deferred::insert(sql, stream, None, &text, Some(&facts)).await
+    let row = (None, build.blocking_sql(), describe_build(build));
+    deferred::insert_all(sql, stream, &[row]).await
 }
 
 /// Stores the build again. Returns false if it has ended meanwhile.
 pub(crate) async fn update(sql: &Sql, pending: &PendingIndex) -> Result<bool, Failure> {
     let build = &pending.build;
-    builds::update(sql, pending.id, &build.encode(), &describe_build(build)).await
+    builds::update(
+        sql,
+        pending.id,
+        &build.blocking_sql(),
+        &describe_build(build),
+    )
+    .await
 }
 
 /// Deletes the statement, and returns its build if it was still there.

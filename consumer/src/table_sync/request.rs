@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::marks::{self, Mark};
-use walbraid_subscriber::store::marks;
+use walbraid_subscriber::store::marks::copies;
 use walbraid_wire::Sql;
 
 /// Marks a table whose copy would destroy data that is not the stream's. Its other marks stay, and
@@ -23,25 +23,29 @@ pub async fn mark_withheld(
     // An existing mark would keep its reason.
     marks::clear(sql, stream, &mark).await?;
     marks::insert(sql, stream, &mark).await?;
-    marks::copies::withhold_all(sql, stream, table, why.to_string()).await
+    copies::withhold_all(sql, stream, table, why.to_string()).await
 }
 
 /// Whether a consumer with these options copies the marked table without being asked.
-pub fn is_copied_automatically(mark: &Mark, options: &Options) -> bool {
+pub fn is_copied_automatically(mark: &Mark, replication: &ReplicationSettings) -> bool {
     mark.kind()
         .is_copied_automatically(!mark.subject.is_empty())
-        && options.snapshot.initial
+        && replication.snapshot.initial
         && mark.withheld.is_none()
-        && !options.may_be_two_way()
-        && !options.excludes(&mark.table.schema, &mark.table.name)
+        && !replication.may_be_two_way()
+        && !replication.excludes(&mark.table.schema, &mark.table.name)
 }
 
 /// The marked tables that a consumer with these options is copying or is going to copy.
-pub async fn due(sql: &Sql, stream: &str, options: &Options) -> Result<Vec<TableName>, Failure> {
+pub async fn due(
+    sql: &Sql,
+    stream: &str,
+    replication: &ReplicationSettings,
+) -> Result<Vec<TableName>, Failure> {
     let tables: BTreeSet<TableName> = marks::read(sql, stream)
         .await?
         .into_iter()
-        .filter(|mark| is_copied_automatically(mark, options))
+        .filter(|mark| is_copied_automatically(mark, replication))
         .map(|mark| mark.table)
         .collect();
     Ok(tables.into_iter().collect())
@@ -54,11 +58,14 @@ mod tests {
     #[test]
     fn a_mark_calls_for_a_copy_only_if_the_options_allow_one() {
         use MarkCause::{Added, Narrowed, Removed};
-        let unchanged: fn(&mut Options, &mut Mark) = |_, _| {};
-        let is_manual: fn(&mut Options, &mut Mark) = |one, _| one.snapshot.initial = false;
-        let is_two_way: fn(&mut Options, &mut Mark) = |one, _| one.require_origins = true;
-        let is_withheld: fn(&mut Options, &mut Mark) = |_, one| one.withheld = Some(String::new());
-        let has_subject: fn(&mut Options, &mut Mark) = |_, one| one.subject.push('p');
+        let unchanged: fn(&mut ReplicationSettings, &mut Mark) = |_, _| {};
+        let is_manual: fn(&mut ReplicationSettings, &mut Mark) =
+            |one, _| one.snapshot.initial = false;
+        let is_two_way: fn(&mut ReplicationSettings, &mut Mark) =
+            |one, _| one.require_origins = true;
+        let is_withheld: fn(&mut ReplicationSettings, &mut Mark) =
+            |_, one| one.withheld = Some(String::new());
+        let has_subject: fn(&mut ReplicationSettings, &mut Mark) = |_, one| one.subject.push('p');
         let cases = [
             (Added, unchanged, true),
             (Added, is_manual, false),
@@ -70,10 +77,10 @@ mod tests {
         ];
         for (index, (cause, change, expected)) in cases.into_iter().enumerate() {
             let mut mark = Mark::with_cause(TableName::new("public", "t"), cause, "any reason");
-            let mut options = Options::default();
-            options.snapshot.initial = true;
-            change(&mut options, &mut mark);
-            let found = is_copied_automatically(&mark, &options);
+            let mut replication = ReplicationSettings::default();
+            replication.snapshot.initial = true;
+            change(&mut replication, &mut mark);
+            let found = is_copied_automatically(&mark, &replication);
             assert_eq!(found, expected, "case {index}");
         }
     }

@@ -10,10 +10,10 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::try_join;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
-use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::{holder, side_session};
 use walbraid_subscriber::store::fan_out;
 use walbraid_subscriber::store::lanes::recovery;
@@ -159,12 +159,12 @@ impl StreamGeneration {
     }
 
     /// Whether the stream has been recovered since. Waits for a running recovery.
-    pub(crate) async fn is_replaced(self, config: &Config) -> Result<bool, Failure> {
-        let (options, name) = (
+    pub(crate) async fn is_replaced(self, config: &ConsumerConfig) -> Result<bool, Failure> {
+        let (replication, name) = (
             config.subscriber.side(),
             format!("walbraid {} start", config.stream),
         );
-        let sql = in_time(ANSWER_LIMIT, side_session::open(&options, &name)).await?;
+        let sql = in_time(ANSWER_LIMIT, side_session::open(&replication, &name)).await?;
         while in_time(ANSWER_LIMIT, is_running(&sql, &config.stream)).await? {
             tokio::time::sleep(POLL).await;
         }

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::marks::{self, Mark};
 use walbraid_wire::Sql;
 
@@ -19,10 +19,10 @@ use crate::table_sync::peer_streams;
 pub async fn mark_undrained(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
 ) -> Result<BTreeSet<TableName>, Failure> {
     let mut marked = BTreeSet::new();
-    if !options.is_two_way() {
+    if !replication.is_two_way() {
         return Ok(marked);
     }
     let own = marks::published_tables(sql, stream).await?;
@@ -35,7 +35,7 @@ pub async fn mark_undrained(
         let tables = marks::published_tables(sql, &peer).await?;
         for table in BTreeSet::from_iter(tables.into_iter().flatten()) {
             if own.as_ref().is_none_or(|own| own.contains(&table))
-                && !options.excludes(&table.schema, &table.name)
+                && !replication.excludes(&table.schema, &table.name)
             {
                 let mark = Mark::with_cause(table.clone(), MarkCause::Undrained, reason.as_str());
                 marks::insert(sql, &peer, &mark).await?;

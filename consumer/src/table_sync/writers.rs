@@ -21,9 +21,9 @@ use std::fmt;
 
 use tokio_postgres::types::Oid;
 use walbraid_apply::resolution::{ConflictType, Resolution, Rules};
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::marks;
 pub use walbraid_subscriber::store::table_sync::filled::filled_by;
 use walbraid_subscriber::store::table_sync::filled::locate;
@@ -81,7 +81,7 @@ impl OtherWriter {
     }
 
     /// Whether the publisher's TRUNCATE or drop must not be repeated.
-    pub fn forbids_removal(&self) -> bool {
+    pub(crate) fn forbids_removal(&self) -> bool {
         self.forbids_replacement() || matches!(self, Self::EarlierRows | Self::LocalRowsWin)
     }
 }
@@ -117,13 +117,17 @@ pub struct OtherWriters {
 
 impl OtherWriters {
     /// Takes no lock on a user's table. The stream need not be set up.
-    pub async fn read(sql: &Sql, stream: &str, options: &Options) -> Result<Self, Failure> {
+    pub async fn read(
+        sql: &Sql,
+        stream: &str,
+        replication: &ReplicationSettings,
+    ) -> Result<Self, Failure> {
         let mut writers = Self::default();
         for row in sql.query_typed(SUBSCRIPTIONS, &[]).await? {
             let tables = locate(sql, &[], &row.try_get::<_, Vec<Oid>>(1)?).await?;
             writers.add(tables, &OtherWriter::Subscription(row.try_get(0)?));
         }
-        if schema::version(sql).await?.is_none() {
+        if !schema::is_installed(sql).await? {
             return Ok(writers);
         }
         for other in streams::copies::list_others(sql, stream).await? {
@@ -132,9 +136,6 @@ impl OtherWriters {
                 None => writers.unreported_stream = Some(other),
             }
         }
-        if !marks::is_available(sql).await? {
-            return Ok(writers);
-        }
         for (table, mut filter) in marks::row_filters(sql, stream).await? {
             if !is_plain_expression(&filter) {
                 "false".clone_into(&mut filter);
@@ -142,7 +143,7 @@ impl OtherWriters {
             writers.filters.insert(table, filter);
         }
         // Only with automatic copies is it recorded which tables were empty.
-        if options.snapshot.initial {
+        if replication.snapshot.initial {
             let history = RowHistory::of(&marks::read(sql, stream).await?);
             if history.has_added_tables() {
                 let filled = filled_by(sql, stream).await?;
@@ -169,9 +170,13 @@ impl OtherWriters {
     }
 
     /// The condition that all the stream's rows of the table meet, if it has one.
-    pub(crate) fn find_filter(&self, table: &TableName, options: &Options) -> Option<&str> {
+    pub(crate) fn find_filter(
+        &self,
+        table: &TableName,
+        replication: &ReplicationSettings,
+    ) -> Option<&str> {
         let filter = self.filters.get(table).map(String::as_str);
-        filter.filter(|_| !options.is_two_way())
+        filter.filter(|_| !replication.is_two_way())
     }
 
     /// The table's other writer that forbids the most. `None` means that all rows are the stream's.
@@ -180,36 +185,43 @@ impl OtherWriters {
         &self,
         sql: &Sql,
         table: &TableName,
-        options: &Options,
+        replication: &ReplicationSettings,
     ) -> Result<Option<OtherWriter>, Failure> {
-        let writer = self.find(table, options);
+        let writer = self.find(table, replication);
         if writer.as_ref().is_some_and(OtherWriter::is_replicated) {
             return Ok(writer);
         }
-        let filter = self.find_filter(table, options);
+        let filter = self.find_filter(table, replication);
         Ok(find_outside_filter(sql, table, filter).await?.or(writer))
     }
 
     /// Like [`Self::examine`], but without looking at the table's rows.
-    pub fn find(&self, table: &TableName, options: &Options) -> Option<OtherWriter> {
+    pub fn find(
+        &self,
+        table: &TableName,
+        replication: &ReplicationSettings,
+    ) -> Option<OtherWriter> {
         // The streams of a mesh share their tables by design.
-        if options.is_two_way() {
+        if replication.is_two_way() {
             return Some(OtherWriter::TwoWay);
         }
         let known = self.tables.get(table).cloned();
         let unreported = self.unreported_stream.clone();
-        let rules = options.conflicts.rules_for(&table.schema, &table.name);
+        let rules = replication.conflicts.rules_for(&table.schema, &table.name);
         (known.clone().filter(OtherWriter::is_replicated))
             .or(unreported.map(OtherWriter::UnreportedStream))
             .or(known)
             .or(keeps_local_rows(&rules).then_some(OtherWriter::LocalRowsWin))
-            .or(options.may_be_two_way().then_some(OtherWriter::TwoWay))
+            .or(replication.may_be_two_way().then_some(OtherWriter::TwoWay))
             .or((rules != Rules::default()).then_some(OtherWriter::ConflictRules))
     }
 
     /// The tables that another stream or a subscription is known to write to.
-    pub fn list_replicated(&self, options: &Options) -> Vec<(&TableName, &OtherWriter)> {
-        let is_listed = |writer: &OtherWriter| writer.is_replicated() && !options.is_two_way();
+    pub fn list_replicated(
+        &self,
+        replication: &ReplicationSettings,
+    ) -> Vec<(&TableName, &OtherWriter)> {
+        let is_listed = |writer: &OtherWriter| writer.is_replicated() && !replication.is_two_way();
         Vec::from_iter(self.tables.iter().filter(|(_, writer)| is_listed(writer)))
     }
 }
@@ -266,14 +278,16 @@ mod tests {
     fn the_writer_that_forbids_the_most_is_found() {
         use OtherWriter::{ConflictRules, EarlierRows, LocalRowsWin, TwoWay};
         let stream = || Some(OtherWriter::Stream("b".to_owned()));
-        let unchanged: fn(&mut Options) = |_| {};
-        let filters_origins: fn(&mut Options) = |one| one.require_origins = true;
-        let is_mesh: fn(&mut Options) = |one| one.conflicts.feedback_slots.push("a".to_owned());
-        let converges: fn(&mut Options) = |one| one.conflicts.rules.converges = Some(true);
-        let keeps_local: fn(&mut Options) = |one| {
+        let unchanged: fn(&mut ReplicationSettings) = |_| {};
+        let filters_origins: fn(&mut ReplicationSettings) = |one| one.require_origins = true;
+        let is_mesh: fn(&mut ReplicationSettings) =
+            |one| one.conflicts.feedback_slots.push("a".to_owned());
+        let converges: fn(&mut ReplicationSettings) =
+            |one| one.conflicts.rules.converges = Some(true);
+        let keeps_local: fn(&mut ReplicationSettings) = |one| {
             (one.conflicts.rules).choose(ConflictType::InsertExists, Resolution::KeepLocal);
         };
-        let skips: fn(&mut Options) = |one| {
+        let skips: fn(&mut ReplicationSettings) = |one| {
             (one.conflicts.rules).choose(ConflictType::InsertExists, Resolution::Skip);
         };
         for (known, configure, expected) in [
@@ -288,13 +302,14 @@ mod tests {
             (None, keeps_local, Some(LocalRowsWin)),
             (Some(EarlierRows), skips, Some(EarlierRows)),
         ] {
-            let (mut writers, mut options) = (OtherWriters::default(), Options::default());
+            let (mut writers, mut replication) =
+                (OtherWriters::default(), ReplicationSettings::default());
             let table = TableName::new("public", "t");
-            configure(&mut options);
+            configure(&mut replication);
             if let Some(writer) = &known {
                 writers.add([table.clone()], writer);
             }
-            assert_eq!(writers.find(&table, &options), expected, "{known:?}");
+            assert_eq!(writers.find(&table, &replication), expected, "{known:?}");
         }
     }
 }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use walbraid_apply::resolution::{ConflictType, Resolved};
 use walbraid_apply::worker::{Reply, Summary};
-use walbraid_reader::metrics::LaneMetrics;
 use walbraid_subscriber::conflicts::ConflictInbox;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_wire::ServerError;
 
 /// The SQLSTATEs of the INFO messages of `walbraid.resolve`.

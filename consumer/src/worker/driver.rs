@@ -17,11 +17,10 @@ use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::worker::{Next, Order, OutOfStep, Peers, Reply, ServerError, Settings, Worker};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::lane_progress::LaneProgressMap;
-use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::StopKind;
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::session::WriterSession;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_wire::{BackendMessage, Command, SqlState};
 
 use crate::worker::conflicts::ConflictReporter;
@@ -74,7 +73,7 @@ impl PoolMessage {
                 unit,
                 commit,
                 singly,
-examine_until,
+                examine_until,
             } => (
                 worker,
                 Order::Run {
@@ -82,7 +81,7 @@ examine_until,
                     unit,
                     commit,
                     singly,
-examine_until,
+                    examine_until,
                 },
             ),
             Action::Extend {

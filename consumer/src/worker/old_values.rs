@@ -21,9 +21,9 @@ use walbraid_apply::old_values::query;
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::protocol::old_row::{OldRow, ReadId};
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_reader::metrics::LaneMetrics;
 use walbraid_subscriber::database::session::TEXT_SETTINGS;
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_wire::{ConnectOptions, Sql};
 
 /// The session is reopened when it has this many prepared statements.

@@ -16,17 +16,16 @@ use walbraid_apply::protocol::old_row::ReadId;
 use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::worker::{Order, Peers};
-use walbraid_reader::config::{Config, application_name};
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_reader::log::lane_progress::LaneProgressMap;
-use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_subscriber::config::{ConsumerConfig, application_name};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::fence::Ownership;
 use walbraid_subscriber::database::locks::LockMonitor;
 use walbraid_subscriber::database::origin::LaneOrigins;
 use walbraid_subscriber::database::session::{SessionConfig, WriterSession};
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_wire::ConnectOptions;
 
 use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
@@ -49,7 +48,7 @@ pub(crate) struct BundleConfig {
 }
 
 pub(crate) struct PoolConfig<'a> {
-    pub(crate) config: &'a Config,
+    pub(crate) config: &'a ConsumerConfig,
     pub(crate) number: u32,
     pub(crate) ownership: Ownership,
     pub(crate) bundle: BundleConfig,
@@ -301,7 +300,7 @@ impl WorkerPool {
 
     pub(crate) fn order(&self, worker: WorkerId, order: Order) {
         if let (Some(ledger), Order::Run { unit, .. }) = (&self.template.bundle.ledger, &order) {
-            ledger.begin_unit(unit);
+            ledger.begin_unit(unit.transactions.iter().map(|one| one.first_offset));
         }
         // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {

@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::worker::{SourceCommit, Summary};
-use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_subscriber::store::lanes::state::unix_us;
 
 use crate::worker::conflicts::ConflictReporter;

@@ -19,8 +19,6 @@ use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::Lsn;
 
-use crate::store::schema::{self, SchemaFeature};
-
 /// The end of a lease that starts now. It bounds every pause.
 const LEASE: &str = "clock_timestamp() + interval '1.5 s'";
 
@@ -63,7 +61,7 @@ pub struct Answer {
     /// The lanes behind the gate.
     pub lanes: Vec<u32>,
     /// The end LSN of the last transaction that the snapshot sees.
-    pub last_visible: Lsn,
+    pub(crate) last_visible: Lsn,
     /// The commit LSN of the first transaction that it does not see.
     pub first_hidden: Option<Lsn>,
     /// The LSN up to which the gate has seen the stream.
@@ -136,11 +134,6 @@ impl Request {
             .await
             .map(drop)
     }
-}
-
-/// Whether the subscriber's schema is new enough to store requests.
-pub async fn is_available(sql: &Client) -> Result<bool, Error> {
-    schema::supports(sql, SchemaFeature::Holds).await
 }
 
 /// The progress of all lanes, as the session's snapshot sees it.

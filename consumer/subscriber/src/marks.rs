@@ -18,6 +18,5 @@ pub use marker::{MarkProbe, MarkTracker};
 pub use renamed_schema::explain_renamed_schema;
 
 pub use crate::store::inventories::row_filters;
-pub use crate::store::marks::{
-    Mark, MarkSnapshot, NARROWED, REPAIR_HINT, clear, insert, is_available, read, withhold,
-};
+pub(crate) use crate::store::marks::NARROWED;
+pub use crate::store::marks::{Mark, MarkSnapshot, REPAIR_HINT, clear, insert, read, withhold};

@@ -1,7 +1,7 @@
 //! Transactions of the log become target transactions.
 
-use walbraid_reader::config::{Config, Ack, Apply, Workers};
 use walbraid_schemas::{Change, Lsn, Table, TableRef, Value};
+use walbraid_subscriber::config::{Ack, Apply, ConsumerConfig, Workers};
 
 use crate::bed::{Bed, START};
 use crate::log::{delete, insert, table, update};
@@ -91,7 +91,7 @@ async fn a_backlog_is_grouped_and_one_to_one_is_kept_where_wanted() {
         let mut config = bed.config();
         config.apply = Apply {
             group_transactions_max: group,
-            ..Apply::default()
+            ..crate::bed::build_apply()
         };
         let consumer = bed.consume_with(config);
         bed.drained().await;
@@ -189,7 +189,7 @@ async fn a_transaction_larger_than_its_memory_is_applied_while_it_arrives() {
     let mut config = bed.config();
     config.apply = Apply {
         memory_bytes: 4 << 20,
-        ..Apply::default()
+        ..crate::bed::build_apply()
     };
     let consumer = bed.consume_with(config);
     bed.drained().await;
@@ -303,14 +303,14 @@ async fn the_claim_is_kept_with_the_position() {
 }
 
 /// A table of numbers, known to the log, and a consumer's settings by which offsets wait for this.
-async fn numbers(name: &str, ack: Ack) -> (Bed, Table, [TableRef; 1], Config) {
+async fn numbers(name: &str, ack: Ack) -> (Bed, Table, [TableRef; 1], ConsumerConfig) {
     let bed = Bed::new(name, "CREATE TABLE n (id int8 PRIMARY KEY)").await;
     let n = table("n", &["id int8*"]);
     let tables = [bed.log.table(&n).await];
     let mut config = bed.config();
     config.apply = Apply {
         ack,
-        ..Apply::default()
+        ..crate::bed::build_apply()
     };
     (bed, n, tables, config)
 }

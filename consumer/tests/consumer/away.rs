@@ -50,8 +50,8 @@ async fn a_lane_that_waits_for_the_registry_says_so() {
     let bed = Bed::new("registry_away", N).await;
     let proxy = Proxy::to_url(&bed.registry).await;
     let mut config = bed.config();
-    config.registry.urls = vec![proxy.address_in(&bed.registry)];
-    config.registry.timeout_ms = 300;
+    config.kafka.registry.urls = vec![proxy.address_in(&bed.registry)];
+    config.kafka.registry.timeout_ms = 300;
     let consumer = bed.consume_with(config);
     // The claim and what is before it have the schema of the envelope only.
     bed.until("the first records are read", async || {
@@ -88,7 +88,7 @@ async fn what_is_applied_is_read_again_without_asking_the_registry() {
     let proxy = Proxy::to_url(&bed.registry).await;
     proxy.freeze();
     let mut config = bed.config();
-    config.registry.urls = vec![proxy.address_in(&bed.registry)];
+    config.kafka.registry.urls = vec![proxy.address_in(&bed.registry)];
     let consumer = bed.consume_with(config);
     bed.until("what follows is read", async || {
         bed.lane().await.reached_lsn() >= quiet

@@ -3,9 +3,9 @@
 
 use prometheus_client::registry::Registry;
 use tokio_postgres::SimpleQueryMessage;
-use walbraid_reader::config::{Config, Workers};
-use walbraid_reader::metrics::{LaneMetrics, Metrics};
 use walbraid_schemas::{Carrier, Change, Column, StopKind, Table, Value, row};
+use walbraid_subscriber::config::{ConsumerConfig, Workers};
+use walbraid_subscriber::metrics::{LaneMetrics, Metrics};
 use walbraid_wire::Sql;
 
 use crate::bed::{Bed, Consumer, connect};
@@ -38,7 +38,7 @@ pub(crate) fn force_key_scan(table: &str) -> String {
 }
 
 /// A consumer, and what it counts.
-pub(crate) fn consume(bed: &Bed, config: Config) -> (Consumer, LaneMetrics) {
+pub(crate) fn consume(bed: &Bed, config: ConsumerConfig) -> (Consumer, LaneMetrics) {
     let metrics = Metrics::new(&bed.name, &mut Registry::default());
     let consumer = bed.consume_counted(config, metrics.clone());
     (consumer, metrics.lane(0))

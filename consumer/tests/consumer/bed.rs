@@ -1,6 +1,7 @@
 //! A place of its own for a test: a database on the subscriber, a topic, a stream that is set up.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -14,13 +15,18 @@ use rdkafka::producer::DefaultProducerContext;
 use rdkafka::topic_partition_list::TopicPartitionList;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_reader::config::{Apply, Kafka, Registry as RegistryConfig, Subscriber, Config, Options};
-use walbraid_reader::metrics::Metrics;
-use walbraid_subscriber::store::lanes::status::LaneStatus;
-use walbraid_subscriber::store::streams::{self, Stream};
-use walbraid_subscriber::store::schema;
-use walbraid_subscriber::store::lanes::status;
+use walbraid_kafka::registry::RegistryConfig;
+use walbraid_kafka::topic::TopicConfig;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 use walbraid_schemas::{Incarnation, Lsn, Stop};
+use walbraid_subscriber::config::{
+    Ack, Apply, Conflicts, ConsumerConfig, OnMissing, ReplicationSettings, Subscriber, Workers,
+};
+use walbraid_subscriber::metrics::Metrics;
+use walbraid_subscriber::store::lanes::status;
+use walbraid_subscriber::store::lanes::status::LaneStatus;
+use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::streams::{self, Stream};
 use walbraid_tests::stack::{Addresses, shared_servers};
 use walbraid_wire::{ConnectOptions, Environment, Sql, sql};
 
@@ -136,8 +142,8 @@ impl Bed {
         }
     }
 
-    pub(crate) fn config(&self) -> Config {
-        Config {
+    pub(crate) fn config(&self) -> ConsumerConfig {
+        ConsumerConfig {
             stream: self.name.clone(),
             subscriber: Subscriber {
                 connect: ConnectOptions::parse(&self.url, &Environment::empty()).unwrap(),
@@ -145,22 +151,37 @@ impl Bed {
                 lock_timeout_ms: 10_000,
                 answer_timeout_ms: 30_000,
             },
-            kafka: Kafka {
+            kafka: TopicConfig {
                 properties: BTreeMap::from([
                     ("bootstrap.servers".to_owned(), self.kafka.clone()),
                     ("session.timeout.ms".to_owned(), "6000".to_owned()),
                 ]),
                 topic: self.name.clone(),
-                group_id: None,
+                group_id: format!("walbraid.{}", self.name),
+                registry: RegistryConfig {
+                    urls: vec![self.registry.clone()],
+                    timeout_ms: 5_000,
+                    ..RegistryConfig::default()
+                },
+                ..TopicConfig::default()
             },
-            registry: RegistryConfig {
-                urls: vec![self.registry.clone()],
-                user: None,
-                password: None,
-                ca_file: None,
-                timeout_ms: 5_000,
-            },
-            apply: Apply::default(),
+            apply: build_apply(),
+            replication: Arc::new(ReplicationSettings {
+                conflicts: Conflicts {
+                    max_retention: Duration::from_secs(86_400),
+                    max_clock_skew: Duration::from_secs(5),
+                    log_retention: Duration::from_secs(7 * 86_400),
+                    log_rows_max: 100_000,
+                    ..Conflicts::default()
+                },
+                snapshot: SnapshotSettings {
+                    workers: 4,
+                    partitions: 4,
+                    retention_ms: 604_800_000,
+                    ..SnapshotSettings::default()
+                },
+                ..ReplicationSettings::default()
+            }),
             shutdown_timeout_ms: 10_000,
         }
     }
@@ -170,14 +191,14 @@ impl Bed {
         self.consume_with(self.config())
     }
 
-    pub(crate) fn consume_with(&self, config: Config) -> Consumer {
+    pub(crate) fn consume_with(&self, config: ConsumerConfig) -> Consumer {
         let metrics = Metrics::new(&self.name, &mut Registry::default());
         self.consume_counted(config, metrics)
     }
 
     /// A consumer that runs, and counts here.
-    pub(crate) fn consume_counted(&self, config: Config, metrics: Metrics) -> Consumer {
-        Consumer::start(config, Options::default(), metrics)
+    pub(crate) fn consume_counted(&self, config: ConsumerConfig, metrics: Metrics) -> Consumer {
+        Consumer::start(config, metrics)
     }
 
     pub(crate) async fn lane(&self) -> LaneStatus {
@@ -188,7 +209,7 @@ impl Bed {
     pub(crate) fn committed(&self) -> Option<i64> {
         let asker: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", &self.kafka)
-            .set("group.id", self.config().group_id())
+            .set("group.id", self.config().kafka.group_id.clone())
             .create()
             .unwrap();
         let mut list = TopicPartitionList::new();
@@ -232,7 +253,7 @@ impl Bed {
     /// Makes a plain role with the documented rights and, with `{role}` for its name, those of
     /// `more`; the configuration that connects as it. None on a server where applying takes a
     /// superuser.
-    pub(crate) async fn plain_role(&self, more: &str) -> Option<Config> {
+    pub(crate) async fn plain_role(&self, more: &str) -> Option<ConsumerConfig> {
         let version = self.sql.server_version().number();
         if version < 150_000 {
             return None;
@@ -323,12 +344,12 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    pub(crate) fn start(config: Config, options: Options, metrics: Metrics) -> Self {
+    pub(crate) fn start(config: ConsumerConfig, metrics: Metrics) -> Self {
         let stop = CancellationToken::new();
         let task = tokio::spawn({
             let stop = stop.clone();
             async move {
-                let end = walbraid_consumer::run_with_options(config, options, metrics, stop).await;
+                let end = walbraid_consumer::run(config, metrics, stop).await;
                 if let Err(stop) = &end {
                     println!("{stop}");
                 }
@@ -361,5 +382,24 @@ impl Consumer {
     pub(crate) async fn kill(self) {
         self.task.abort();
         let _ = self.task.await;
+    }
+}
+
+/// One worker, so that a test decides when there are more.
+pub(crate) fn build_apply() -> Apply {
+    Apply {
+        workers: Workers::Fixed(1),
+        workers_total: 8,
+        parallel_safe: Vec::new(),
+        resolver: true,
+        group_transactions_max: 2_048,
+        on_missing: OnMissing::Skip,
+        ack: Ack::Flushed,
+        truncate_cascade: false,
+        flush_interval_ms: 1_000,
+        prepared_age_warning_ms: 600_000,
+        memory_bytes: 64 << 20,
+        run_idle_timeout_ms: 60_000,
+        spare_ms: 60_000,
     }
 }

@@ -1,7 +1,7 @@
 //! Units that are called back while their server process waits for a lock, and reads nothing.
 
-use walbraid_reader::config::Workers;
 use walbraid_schemas::{Body, Change, Lsn, Table, Value};
+use walbraid_subscriber::config::Workers;
 
 use crate::bed::{Bed, connect};
 use crate::log::{insert, table, update};

@@ -1,7 +1,7 @@
 //! Workers that come and go where their number is not fixed.
 
-use walbraid_reader::config::Workers;
 use walbraid_schemas::Value;
+use walbraid_subscriber::config::Workers;
 
 use crate::bed::{Bed, connect};
 use crate::log::{insert, table, update};

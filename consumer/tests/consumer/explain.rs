@@ -1,10 +1,10 @@
 //! What a lane explains: kept on the subscriber, and exposed as metrics.
 
 use prometheus_client::registry::Registry;
-use walbraid_reader::config::Workers;
-use walbraid_subscriber::diagnostics::explain::{self, Explained};
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::row::Value;
+use walbraid_subscriber::config::Workers;
+use walbraid_subscriber::diagnostics::explain::{self, Explained};
+use walbraid_subscriber::metrics::Metrics;
 
 use crate::bed::Bed;
 use crate::log::{insert, table};

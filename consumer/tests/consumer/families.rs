@@ -359,11 +359,7 @@ async fn a_change_of_the_catalogue_is_seen() {
     )
     .await;
     let oid = place.relation("t").await.oid;
-    let seen = async || {
-        catalog::fingerprints(&place.reader, &[oid])
-            .await
-            .unwrap()
-    };
+    let seen = async || catalog::fingerprints(&place.reader, &[oid]).await.unwrap();
     for change in [
         "CREATE UNIQUE INDEX own ON t1 (a)",
         "DROP INDEX own",

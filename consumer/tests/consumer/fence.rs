@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use walbraid_subscriber::database::fence::{self, LaneKey, Taken};
 use walbraid_reader::error::{Cause, Failure};
+use walbraid_subscriber::database::fence::{self, LaneKey, Taken};
 use walbraid_subscriber::store::streams;
 use walbraid_tests::proxy::Proxy;
 use walbraid_wire::Sql;

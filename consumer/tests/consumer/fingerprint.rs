@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use walbraid_subscriber::database::catalog;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{self, find_version, read_versions};
 

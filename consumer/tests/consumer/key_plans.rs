@@ -3,8 +3,8 @@
 mod long {
     use std::ops::Range;
 
-    use walbraid_reader::config::Workers;
     use walbraid_schemas::{Change, Identity, OldKind, OldTuple, Table, Value};
+    use walbraid_subscriber::config::Workers;
 
     use crate::bed::{Bed, connect};
     use crate::log::{delete, encode, table, update};

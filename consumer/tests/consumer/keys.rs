@@ -10,13 +10,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio_postgres::SimpleQueryMessage;
-use walbraid_apply::dependency::footprint::{self, Access, Footprint, Scope, SpaceId, Touch, old_row};
+use walbraid_apply::dependency::footprint::{
+    self, Access, Footprint, Scope, SpaceId, Touch, old_row,
+};
 use walbraid_apply::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::old_values::query::query;
 use walbraid_apply::transaction::unit::{Piece, Transaction};
-use walbraid_subscriber::database::catalog;
 use walbraid_schemas::{Carrier, Change, Column, Identity, LinkKind, Lsn, Table, row};
+use walbraid_subscriber::database::catalog;
 use walbraid_wire::Sql;
 
 use crate::bed::{connect, servers, with_database};

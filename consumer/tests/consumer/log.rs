@@ -7,10 +7,13 @@ use bytes::Bytes;
 use rdkafka::config::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
-use walbraid_schemas::envelope::{self, NO_CLAIM};
-use walbraid_schemas::{Body, Carrier, Change, Claim, Column, Envelope, Heartbeat, Identity, Incarnation, LinkKind, Lsn, OldKind, OldTuple, Part, Table, TableRef, Value, row};
 use walbraid_schemas::avro::{fingerprint, frame, names};
 use walbraid_schemas::envelope::headers;
+use walbraid_schemas::envelope::{self, NO_CLAIM};
+use walbraid_schemas::{
+    Body, Carrier, Change, Claim, Column, Envelope, Heartbeat, Identity, Incarnation, LinkKind,
+    Lsn, OldKind, OldTuple, Part, Table, TableRef, Value, row,
+};
 
 /// Bytes of WAL that a transaction of these tests takes.
 const LINK_BYTES: u64 = 0x100;

@@ -1,10 +1,10 @@
 //! A Kafka that asks for a login, and what a consumer takes its end for.
 
 use tokio::sync::mpsc;
+use walbraid_reader::error::Failure;
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::fetch::Reader;
 use walbraid_reader::log::group::{Group, Membership};
-use walbraid_reader::error::Failure;
 use walbraid_schemas::StopKind;
 use walbraid_tests::login::Refusing;
 

@@ -1,8 +1,9 @@
 //! Table and column patterns. These tests need no server.
 
 use rand::prelude::*;
-use walbraid_reader::config::{Pattern, PatternError, is_work_table};
+use walbraid_schemas::sql::pattern::{Pattern, PatternError};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::sql::work_table::is_work_table;
 
 #[test]
 fn wildcards_match_within_one_name() {

@@ -2,8 +2,8 @@
 //! the publisher's did, of which the log tells too.
 
 use walbraid_apply::schedule::commit_order::OnMissing;
-use walbraid_reader::config::Workers;
 use walbraid_schemas::{Change, Identity, OldKind, OldTuple, StopKind, Table, Value};
+use walbraid_subscriber::config::Workers;
 
 use crate::bed::Bed;
 use crate::log::{delete, encode, insert, table, update};

@@ -8,10 +8,10 @@ use prometheus_client::registry::Registry;
 use tokio_postgres::types::ToSql;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::old_values::query::query;
-use walbraid_reader::config::{Workers, Config};
-use walbraid_reader::metrics::Metrics;
-use walbraid_subscriber::database::catalog;
 use walbraid_schemas::{Change, Table, Value};
+use walbraid_subscriber::config::{ConsumerConfig, Workers};
+use walbraid_subscriber::database::catalog;
+use walbraid_subscriber::metrics::Metrics;
 
 use crate::bed::{Bed, connect};
 use crate::log::{delete, insert, table, update};
@@ -28,7 +28,7 @@ fn users() -> Table {
     table("users", &["id int4*", "email text", "note text"])
 }
 
-fn config(bed: &Bed, resolver: bool) -> Config {
+fn config(bed: &Bed, resolver: bool) -> ConsumerConfig {
     let mut config = bed.config();
     config.apply.workers = Workers::Fixed(WORKERS);
     config.apply.group_transactions_max = 1;

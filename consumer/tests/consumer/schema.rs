@@ -5,8 +5,8 @@ mod tombstones;
 mod upgrade;
 
 use walbraid_reader::error::Failure;
-use walbraid_subscriber::store::schema::{self, Installed, STEPS, VERSION};
 use walbraid_schemas::error::StopKind;
+use walbraid_subscriber::store::schema::{self, Installed, STEPS, VERSION};
 use walbraid_wire::Sql;
 
 use crate::bed::{connect, servers, with_database};

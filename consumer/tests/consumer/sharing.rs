@@ -6,8 +6,8 @@ use walbraid_apply::change::batch::Form;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::old_values::query::query;
 use walbraid_apply::sql::statement::Mask;
-use walbraid_subscriber::database::catalog;
 use walbraid_schemas::{Change, StopKind, Value};
+use walbraid_subscriber::database::catalog;
 
 use crate::bed::{Bed, connect};
 use crate::log::{insert, table};

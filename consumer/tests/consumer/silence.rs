@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
-use walbraid_reader::config::{Config, Workers};
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{StopKind, Value};
+use walbraid_subscriber::config::{ConsumerConfig, Workers};
+use walbraid_subscriber::metrics::Metrics;
 use walbraid_tests::proxy::Proxy;
 use walbraid_wire::{ConnectOptions, Environment};
 
@@ -15,7 +15,7 @@ use crate::log::{insert, table, update};
 const N: &str = "CREATE TABLE n (id int8 PRIMARY KEY, v int)";
 
 /// The bed's configuration by way of the proxy, with a short patience.
-fn config(bed: &Bed, proxy: &Proxy, workers: usize) -> Config {
+fn config(bed: &Bed, proxy: &Proxy, workers: usize) -> ConsumerConfig {
     let mut config = bed.config();
     let url = proxy.url(&bed.url);
     config.subscriber.connect = ConnectOptions::parse(&url, &Environment::empty()).unwrap();

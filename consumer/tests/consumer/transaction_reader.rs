@@ -4,45 +4,28 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use rdkafka::message::{Message, OwnedMessage};
-use walbraid_reader::config::{Apply, Kafka, Registry, Subscriber, Config, Options};
+use walbraid_kafka::registry::RegistryConfig;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_reader::log::transactions::{ReadPosition, Start, TransactionReader};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_tests::bed::Bed;
-use walbraid_wire::{ConnectOptions, Environment};
 
 const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY, body text)";
 
 /// The lane, end LSN and number of changes of a transaction.
 type Summary = (u32, Lsn, usize);
 
-/// A configuration whose subscriber does not exist.
-fn config(bed: &Bed) -> Config {
-    let absent = format!(
-        "host={} user=nobody",
-        std::env::temp_dir().join(&bed.name).display()
-    );
-    Config {
-        stream: bed.name.clone(),
-        subscriber: Subscriber {
-            connect: ConnectOptions::parse(&absent, &Environment::empty()).unwrap(),
-            statement_timeout_ms: 0,
-            lock_timeout_ms: 0,
-            answer_timeout_ms: 0,
-        },
-        kafka: Kafka {
-            properties: BTreeMap::from([("bootstrap.servers".into(), bed.topic.kafka.clone())]),
-            topic: bed.topic.name.clone(),
-            group_id: None,
-        },
-        registry: Registry {
+fn config(bed: &Bed) -> TopicConfig {
+    TopicConfig {
+        properties: BTreeMap::from([("bootstrap.servers".into(), bed.topic.kafka.clone())]),
+        topic: bed.topic.name.clone(),
+        group_id: format!("walbraid.{}", bed.name),
+        registry: RegistryConfig {
             urls: vec![bed.stack.addresses.registry_url.clone()],
-            user: None,
-            password: None,
-            ca_file: None,
             timeout_ms: 30_000,
+            ..RegistryConfig::default()
         },
-        apply: Apply::default(),
-        shutdown_timeout_ms: 0,
+        ..TopicConfig::default()
     }
 }
 
@@ -62,8 +45,8 @@ async fn produce(bed: &Bed, count: u32) {
 }
 
 async fn open(bed: &Bed, start: Lsn) -> TransactionReader {
-    let (config, options) = (config(bed), Options::default());
-    let opened = TransactionReader::open(&config, &options, Start::Lsn(start), false);
+    let config = config(bed);
+    let opened = TransactionReader::open(&config, Start::Lsn(start), false);
     opened.await.unwrap().unwrap()
 }
 
@@ -86,8 +69,7 @@ async fn read(mut reader: TransactionReader) -> Result<(Vec<Summary>, Vec<(usize
 
 async fn resume(bed: &Bed, stored: &str) -> Result<Vec<Summary>, Stop> {
     let position = ReadPosition::from_json(stored)?;
-    let reader =
-        TransactionReader::resume(&config(bed), &Options::default(), &position, false).await;
+    let reader = TransactionReader::resume(&config(bed), &position, false).await;
     Ok(read(reader.map_err(|one| one.into_stop())?).await?.0)
 }
 

@@ -1,8 +1,8 @@
 //! Triggers of the subscriber that fire while changes are applied.
 
 use walbraid_apply::schedule::commit_order::OnMissing;
-use walbraid_reader::config::Workers;
 use walbraid_schemas::{StopKind, Value};
+use walbraid_subscriber::config::Workers;
 
 use crate::bed::Bed;
 use crate::log::{delete, insert, table, update};

@@ -6,10 +6,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prometheus_client::registry::Registry;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
-use walbraid_reader::config::Workers;
-use walbraid_reader::metrics::Metrics;
-use walbraid_subscriber::store::lanes::status;
 use walbraid_schemas::{Change, LinkKind, Lsn, StopKind, Table, TableRef, Value};
+use walbraid_subscriber::config::Workers;
+use walbraid_subscriber::metrics::Metrics;
+use walbraid_subscriber::store::lanes::status;
 
 use crate::bed::Bed;
 use crate::log::{insert, table, update};

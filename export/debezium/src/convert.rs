@@ -1,9 +1,10 @@
 //! Converts one value of a column to the value of its field. This is the export's innermost loop.
 
 use walbraid_schemas::Value;
+use walbraid_schemas::text::number::{write_float4, write_float8};
 
 use crate::field_type::{ArrayType, FieldType, MONEY_SCALE};
-use crate::float_text::push_float_text;
+use crate::float_text::push_key_float;
 use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
@@ -258,8 +259,10 @@ pub(crate) fn push_text_form(
     match value {
         Value::Bool(value) => out.push(if value { b't' } else { b'f' }),
         Value::Int(value) => push_integer(out, value),
-        Value::Float4(value) => push_float_text(value, 6, part, out),
-        Value::Float8(value) => push_float_text(value, 15, part, out),
+        Value::Float4(value) if part == RowPart::Key => push_key_float(value, 6, out),
+        Value::Float8(value) if part == RowPart::Key => push_key_float(value, 15, out),
+        Value::Float4(value) => write_float4(value, out),
+        Value::Float8(value) => write_float8(value, out),
         Value::Bytes(bytes) => {
             out.extend_from_slice(b"\\x");
             out.extend_from_slice(format_hex(bytes).as_bytes());

@@ -33,20 +33,23 @@ mod tests;
 mod transaction;
 mod writer;
 
-pub use buffer::AddedHeader;
-pub use buffer::{EventBuffer, EventHeader, KafkaEvent};
+pub(crate) use buffer::AddedHeader;
+pub use buffer::EventBuffer;
+pub(crate) use buffer::{EventHeader, KafkaEvent};
 pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 pub use compatibility::{FieldChanges, FieldConflict};
-pub use key::form::{KeyComparison, KeyForm, KeyLoss};
+pub(crate) use key::form::KeyComparison;
+pub use key::form::{KeyForm, KeyLoss};
 pub use message::MessageEncoder;
 pub use names::topic_name;
 pub use names::{is_legal_topic, name_own_topic, name_transaction_topic};
 pub use outbox::routed_keys::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
 pub use outbox::{OutboxEncoder, OutboxRecord, RecordPart, route_message};
+pub(crate) use settings::OutboxSettings;
 pub use settings::{
     AddedField, BinaryMode, ColumnMask, FlatDeletes, FlattenSettings, HashAlgorithm, MaskKind,
-    MaskSettings, OutboxPayload, OutboxSettings, ROUTE_VARIABLE, RouteKeys, SCHEMA_VARIABLE,
-    TABLE_VARIABLE, TimeMode, TopicRoute,
+    MaskSettings, OutboxPayload, ROUTE_VARIABLE, RouteKeys, SCHEMA_VARIABLE, TABLE_VARIABLE,
+    TimeMode, TopicRoute,
 };
 pub use settings::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 pub use table::TableEncoder;

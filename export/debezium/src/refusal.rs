@@ -2,8 +2,8 @@
 //!
 //! Each identifies the table and names a setting that avoids it. None contains a row value.
 
-use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::row::ReadError;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::{Column, Stop, StopKind, Table};
 
 use crate::names::quote_table;

@@ -1,31 +1,41 @@
 //! A configuration for unit tests.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use walbraid_debezium::EventSettings;
-use walbraid_reader::config::{Apply, Config, Kafka, Registry, Subscriber};
-use walbraid_wire::{ConnectOptions, Environment};
+use walbraid_kafka::topic::TopicConfig;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 
 use super::ExportConfig;
 
 pub(crate) fn build_config() -> ExportConfig {
-    let connect = ConnectOptions::parse("host=localhost user=unused", &Environment::empty());
-    let source = Config {
+    ExportConfig {
         stream: "s".to_owned(),
-        subscriber: Subscriber {
-            connect: connect.unwrap(),
-            statement_timeout_ms: 0,
-            lock_timeout_ms: 0,
-            answer_timeout_ms: 0,
-        },
-        kafka: Kafka {
-            properties: BTreeMap::new(),
+        kafka: TopicConfig {
             topic: "walbraid.s".to_owned(),
-            group_id: None,
+            group_id: "walbraid.s".to_owned(),
+            replication_factor: -1,
+            ..TopicConfig::default()
         },
-        registry: Registry::default(),
-        apply: Apply::default(),
+        snapshot: SnapshotSettings::default(),
         shutdown_timeout_ms: 0,
-    };
-    ExportConfig::new(source, EventSettings::default())
+        producer_properties: BTreeMap::new(),
+        events: EventSettings::default(),
+        include_tables: Vec::new(),
+        exclude_tables: Vec::new(),
+        wants_whole_rows: None,
+        exports_existing_rows: true,
+        start_lsn: None,
+        group_id: None,
+        partitions: 1,
+        message_bytes_max: 8 << 20,
+        commit_interval: Duration::from_millis(25),
+        transaction_timeout: Duration::from_secs(900),
+        waits_on_error: false,
+        exports_again_on_rewrite: false,
+        fallback_topic: None,
+        routed_topics_max: 100,
+        has_subscriber: false,
+    }
 }

@@ -217,11 +217,4 @@ impl TableRegistration<'_> {
             name,
         }
     }
-
-    /// Whether keys differ from those that the table's definition alone gives.
-    pub(super) fn has_earlier_form(&self) -> bool {
-        let own = self.encoder.create_key_form(&[], &FieldChanges::default());
-        let first = self.forms.first().zip(own);
-        first.is_some_and(|(first, own)| !first.writes_like(&own))
-    }
 }

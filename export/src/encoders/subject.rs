@@ -7,10 +7,12 @@
 use std::collections::BTreeMap;
 
 use walbraid_debezium::{EventFormat, FieldChanges, FieldConflict, TableEncoder, topic_name};
-use walbraid_schemas::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_reader::error::Failure;
+use walbraid_schemas::error::ErrorCode;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::process::shell::shell_word;
+use walbraid_schemas::sql::quote::qualified;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::ExportConfig;
@@ -211,8 +213,7 @@ fn quote_argument(table: &TableName) -> String {
     if names.iter().all(|name| name.chars().all(is_plain)) {
         return table.to_string();
     }
-    let [schema, name] = names.map(|name| name.replace('"', "\"\"").replace('\'', "'\\''"));
-    format!("'\"{schema}\".\"{name}\"'")
+    shell_word(&qualified(&table.schema, &table.name))
 }
 
 impl ExportRequest {

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::inventory::{
     Entry, Inventory, Member, MemberColumn, RowAge, Storage, TableName, differences,
 };
-use walbraid_schemas::inventory::mark_cause::MarkCause;
 
 use super::REPLACED;
 use super::repair::{ColumnChange, TableRepair};

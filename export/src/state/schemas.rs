@@ -2,24 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use walbraid_debezium::KeyForm;
 
-/// An exporter of 0.2.0 knows no forms, but marks a table whose stored key differs from its own.
-/// This pseudo-column makes it do so wherever its keys would have other bytes.
+/// Releases from 0.3.0 to 0.6.0 can have stored this as the last column of a key.
 const EARLIER_FORM_COLUMN: &str = "in the schema of a later release";
 
 /// The part of a table's state that later schemas must agree with.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[serde(from = "StoredSchemas", into = "StoredSchemas")]
+#[serde(default)]
 pub(crate) struct TableSchemas {
     /// The columns of its events' key.
+    #[serde(deserialize_with = "read_key")]
     pub(crate) key: Option<Vec<String>>,
     /// `None` until the table's first event, and in the state of an earlier release.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key_history: Option<KeyHistory>,
     /// The forms that the key's column of an outbox table has had. Its topics have their own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) outbox_key: Vec<KeyForm>,
     /// The subjects whose next schema may be incompatible.
+    #[serde(
+        rename = "accepted_subjects",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
     pub(crate) accepted: BTreeMap<String, AcceptedSubject>,
 }
 
@@ -31,82 +37,36 @@ pub(crate) struct KeyHistory {
     pub(crate) topic_id: Option<String>,
     /// The oldest comes first.
     pub(crate) forms: Vec<KeyForm>,
-    /// Whether they differ from the one form that the table's definition gives.
-    pub(crate) has_earlier_form: bool,
 }
 
 /// A subject as it was when the user accepted an incompatible schema for it.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub struct AcceptedSubject {
+pub(crate) struct AcceptedSubject {
     /// The id of its latest version. The acceptance lapses once the subject has a later one.
     pub(crate) latest_id: u32,
     /// Its compatibility level after the new version.
     pub(crate) level: String,
 }
 
-/// [`TableSchemas`] in the state topic.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default)]
-struct StoredSchemas {
-    key: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_history: Option<KeyHistory>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    outbox_key: Vec<KeyForm>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    accepted_subjects: BTreeMap<String, AcceptedSubject>,
-}
-
-impl From<TableSchemas> for StoredSchemas {
-    fn from(mut schemas: TableSchemas) -> Self {
-        if let Some((key, history)) = schemas.key.as_mut().zip(schemas.key_history.as_ref()) {
-            key.extend(
-                history
-                    .has_earlier_form
-                    .then(|| EARLIER_FORM_COLUMN.to_owned()),
-            );
-        }
-        Self {
-            key: schemas.key,
-            key_history: schemas.key_history,
-            outbox_key: schemas.outbox_key,
-            accepted_subjects: schemas.accepted,
-        }
+fn read_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+    let mut key = Option::<Vec<String>>::deserialize(deserializer)?;
+    if let Some(columns) = &mut key {
+        columns.pop_if(|last| last == EARLIER_FORM_COLUMN);
     }
-}
-
-impl From<StoredSchemas> for TableSchemas {
-    fn from(mut stored: StoredSchemas) -> Self {
-        if let Some(key) = &mut stored.key {
-            key.pop_if(|last| *last == EARLIER_FORM_COLUMN);
-        }
-        Self {
-            key: stored.key,
-            key_history: stored.key_history,
-            outbox_key: stored.outbox_key,
-            accepted: stored.accepted_subjects,
-        }
-    }
+    Ok(key)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{from_value, json};
+
     use super::*;
 
     #[test]
-    fn an_earlier_release_reads_another_key_only_if_it_would_write_other_bytes() {
-        for (has_earlier_form, columns) in [(false, 1), (true, 2)] {
-            let schemas = TableSchemas {
-                key: Some(vec!["id".to_owned()]),
-                key_history: Some(KeyHistory {
-                    has_earlier_form,
-                    ..KeyHistory::default()
-                }),
-                ..TableSchemas::default()
-            };
-            let stored = serde_json::to_value(&schemas).unwrap();
-            assert_eq!(stored["key"].as_array().unwrap().len(), columns);
-            assert_eq!(schemas, serde_json::from_value(stored).unwrap());
+    fn the_stored_column_for_an_earlier_form_is_no_part_of_the_key() {
+        for stored in [json!(["id"]), json!(["id", EARLIER_FORM_COLUMN])] {
+            let schemas: TableSchemas = from_value(json!({ "key": stored })).unwrap();
+            assert_eq!(json!(schemas), json!({ "key": ["id"] }));
         }
     }
 }

@@ -79,7 +79,7 @@ impl TopicAdmin {
         {
             return Ok(());
         }
-        let settings = TopicSpec::for_export_state(config.replication_factor).list_all();
+        let settings = TopicSpec::for_export_state(config.kafka.replication_factor).list_all();
         // The request replaces all of the topic's own settings.
         let mut request = AlterConfig::new(ResourceSpecifier::Topic(&topic));
         for (key, value) in &settings {

@@ -98,7 +98,7 @@ pub(super) async fn open_chunks(
             *offset = span.first.min(*offset);
         }
     }
-    let properties = &config.source.kafka.properties;
+    let properties = &config.kafka.properties;
     Ok(ChunkReader::open_with(&config.side_topics(), &offsets, properties).await?)
 }
 

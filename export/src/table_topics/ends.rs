@@ -51,7 +51,7 @@ impl TableTopics<'_> {
     /// may be undecided, and no event may follow.
     pub(crate) async fn record_ends(&mut self, state: &mut ExportState) -> Result<usize, Failure> {
         let mut topics = list_event_topics(self.config, state);
-        let omitted = take_excess_topics(&mut topics, self.config.source.shutdown_timeout_ms);
+        let omitted = take_excess_topics(&mut topics, self.config.shutdown_timeout_ms);
         for (name, topic) in &omitted {
             if let Some(mut end) = topic.stored.clone() {
                 end.digest = None;

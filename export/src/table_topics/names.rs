@@ -23,7 +23,7 @@ pub fn check_topic_names<'a>(
     tables: impl IntoIterator<Item = &'a TableName>,
 ) -> Result<(), Stop> {
     const NAME_BYTES_MAX: usize = 249;
-    let main = &config.source.kafka.topic;
+    let main = &config.kafka.topic;
     let own = ["", ".control", ".snapshot", ".subscribers"].map(|suffix| format!("{main}{suffix}"));
     let own = own.into_iter().chain([config.state_topic()]);
     let mut owners: BTreeMap<String, Option<&TableName>> =

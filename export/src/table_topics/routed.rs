@@ -52,7 +52,7 @@ impl TableTopics<'_> {
         let Some((name, shape)) = described.into_iter().next() else {
             return Ok(false);
         };
-        let main = &self.config.source.kafka.topic;
+        let main = &self.config.kafka.topic;
         let stream = RangeReader::new(create_reader(self.config)?, main, 6 * REQUEST_TIMEOUT);
         let cancel = CancellationToken::new();
         let _guard = cancel.clone().drop_guard();

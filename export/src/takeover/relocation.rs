@@ -3,10 +3,10 @@
 //! It may have left a position and unread changes on the former cluster.
 
 use walbraid_kafka::error::Error;
-use walbraid_schemas::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::table_sync::Roster;
 use walbraid_reader::error::Failure;
+use walbraid_schemas::error::ErrorCode;
 
 use crate::config::ExportConfig;
 use crate::encoders::open_registry;
@@ -46,7 +46,7 @@ async fn has_stream_moved(
     config: &ExportConfig,
     registry: Option<RegistryClient>,
 ) -> Result<Option<bool>, Error> {
-    let topic = &config.source.kafka.topic;
+    let topic = &config.kafka.topic;
     let roster = Roster::new(topic, &config.producer_properties);
     let subscribers = roster.read().await?;
     if subscribers.is_empty() && roster.is_hidden().await? {

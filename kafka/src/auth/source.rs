@@ -34,15 +34,15 @@ pub struct Oidc {
     /// The token endpoint.
     pub url: String,
     /// The client's id.
-    pub client_id: String,
+    pub(crate) client_id: String,
     /// The client's secret.
-    pub client_secret: Secret,
+    pub(crate) client_secret: Secret,
     /// The scope to request.
     pub scope: Option<String>,
     /// A PEM file of additional authorities to trust.
     pub ca_file: Option<PathBuf>,
     /// Additional authorities to trust, in PEM.
-    pub ca_pem: Option<String>,
+    pub(crate) ca_pem: Option<String>,
 }
 
 /// Why no credentials could be obtained.

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::registry::config::RegistryConfig;
 use reqwest::{Method, Url};
 use schema_registry_converter::async_impl::schema_registry::{SrSettings, post_schema};
 use schema_registry_converter::schema_registry_common::{SchemaType, SuppliedSchema};
@@ -13,12 +14,10 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
-use walbraid_schemas::process::registry::Registry;
 use walbraid_schemas::Stop;
 use walbraid_schemas::avro::names;
 
 use super::fault::{RegistryFault, RequestTarget};
-use super::options::RegistryOptions;
 use super::transport::RegistryTransport;
 use crate::error::Error;
 use crate::http::escape;
@@ -42,7 +41,7 @@ pub struct RegistryClient {
 
 /// The table subjects of a topic, including deleted ones.
 #[derive(Debug)]
-pub struct Subjects {
+pub(crate) struct Subjects {
     /// Their names.
     pub names: BTreeSet<String>,
     /// Whether the registry cut its list short.
@@ -67,15 +66,15 @@ struct SubjectVersion {
 
 impl RegistryClient {
     /// Creates a client without connecting.
-    pub fn new(config: &Registry, options: &RegistryOptions, topic: &str) -> Result<Self, Stop> {
+    pub fn new(config: &RegistryConfig, topic: &str) -> Result<Self, Stop> {
         let in_url = config
             .urls
             .first()
             .and_then(|url| url.rsplit_once("/contexts/"));
         Ok(Self {
-            transport: RegistryTransport::new(config, options)?,
+            transport: RegistryTransport::new(config)?,
             topic: topic.to_owned(),
-            qualifier: qualifier(options.context.as_deref().unwrap_or_default()),
+            qualifier: qualifier(config.context.as_deref().unwrap_or_default()),
             url_qualifier: qualifier(in_url.unwrap_or_default().1),
             is_confluent_cloud: config.urls.iter().all(|url| is_confluent_cloud(url)),
             has_warned_of_compatibility: AtomicBool::new(false),
@@ -84,15 +83,11 @@ impl RegistryClient {
     }
 
     /// Like [`Self::new`], or `None` if no registry is configured.
-    pub fn open_optional(
-        config: &Registry,
-        options: &RegistryOptions,
-        topic: &str,
-    ) -> Result<Option<Self>, Stop> {
+    pub fn open_optional(config: &RegistryConfig, topic: &str) -> Result<Option<Self>, Stop> {
         if config.urls.is_empty() {
             return Ok(None);
         }
-        Self::new(config, options, topic).map(Some)
+        Self::new(config, topic).map(Some)
     }
 
     /// The topic whose subjects this client uses.
@@ -441,15 +436,12 @@ mod tests {
     use super::*;
 
     fn client(url: &str, context: Option<&str>) -> RegistryClient {
-        let config = Registry {
+        let config = RegistryConfig {
             urls: vec![url.to_owned()],
-            ..Registry::default()
-        };
-        let options = RegistryOptions {
             context: context.map(Into::into),
-            ..RegistryOptions::default()
+            ..RegistryConfig::default()
         };
-        RegistryClient::new(&config, &options, "t").unwrap()
+        RegistryClient::new(&config, "t").unwrap()
     }
 
     #[tokio::test]

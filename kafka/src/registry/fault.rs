@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use crate::registry::addresses::Says;
 use reqwest::StatusCode;
-use walbraid_schemas::process::registry::Says;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::auth::source::AuthError;
 use crate::error::Error;
-use walbraid_schemas::error::ErrorCode;
 use crate::http;
+use walbraid_schemas::error::ErrorCode;
 
 const REGISTRY_LOGIN: &str = "schema registry authentication failed";
 const PATH_HINT: &str = "Is a path missing in \"registry.url\", such as /apis/ccompat/v7?";
@@ -121,7 +121,9 @@ impl RegistryFault {
         match self {
             Self::Credentials(AuthError::Failed(reason)) => {
                 let stop = unreachable(format!("{REGISTRY_LOGIN}: {reason}"));
-                stop.hint(LOGIN_HINT).with_code(ErrorCode::RefusedLogin).into()
+                stop.hint(LOGIN_HINT)
+                    .with_code(ErrorCode::RefusedLogin)
+                    .into()
             }
             Self::Credentials(error) => {
                 Error::temporary(unreachable(format!("schema registry: {error}")))
@@ -149,12 +151,12 @@ impl RegistryFault {
             } => {
                 let mut stop = refusal(status, target).detail(quote_response(&message));
                 stop.code = match status {
-                        StatusCode::CONFLICT => Some(ErrorCode::SchemaConflict),
-                        StatusCode::UNAUTHORIZED => Some(ErrorCode::RefusedLogin),
-                        StatusCode::FORBIDDEN => Some(ErrorCode::Forbidden),
-                        _ => None,
-};
-stop.into()
+                    StatusCode::CONFLICT => Some(ErrorCode::SchemaConflict),
+                    StatusCode::UNAUTHORIZED => Some(ErrorCode::RefusedLogin),
+                    StatusCode::FORBIDDEN => Some(ErrorCode::Forbidden),
+                    _ => None,
+                };
+                stop.into()
             }
         }
     }
@@ -215,7 +217,8 @@ fn refusal(status: StatusCode, target: RequestTarget<'_>) -> Stop {
 mod tests {
     use std::cell::RefCell;
 
-    use walbraid_schemas::process::registry::{Registry, Addresses};
+    use crate::registry::addresses::Addresses;
+    use crate::registry::config::RegistryConfig;
 
     use super::*;
 
@@ -241,7 +244,7 @@ mod tests {
                 assert_eq!(permanent(status), None, "{status:?}");
             }
             for status in [400, 409, 422] {
-                let code = fault(Some(status)).classify(target).code;
+                let code = fault(Some(status)).classify(target).stop.code;
                 assert_eq!(code == Some(ErrorCode::SchemaConflict), status == 409);
                 assert_eq!(
                     permanent(Some(status)),
@@ -249,7 +252,7 @@ mod tests {
                 );
             }
             for status in [401, 403] {
-                let code = fault(Some(status)).classify(target).code;
+                let code = fault(Some(status)).classify(target).stop.code;
                 assert_eq!(code == Some(ErrorCode::Forbidden), status == 403);
                 assert_eq!(permanent(Some(status)), Some(StopKind::RegistryUnreachable));
             }
@@ -321,9 +324,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_most_informative_fault_of_several_addresses_is_reported() {
-        let config = Registry {
+        let config = RegistryConfig {
             urls: vec![String::new(); 2],
-            ..Registry::default()
+            ..RegistryConfig::default()
         };
         let addresses = Addresses::of(&config, |_| Ok::<_, ()>(()))
             .unwrap()

@@ -4,16 +4,16 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::registry::addresses::Addresses;
+use crate::registry::config::RegistryConfig;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use schema_registry_converter::async_impl::schema_registry::SrSettings;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use walbraid_schemas::process::backoff::BackOff;
-use walbraid_schemas::process::registry::{Addresses, Registry};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::fault::RegistryFault;
-use super::options::RegistryOptions;
 use crate::auth::Secret;
 use crate::auth::cache::TokenCache;
 use crate::auth::source::AuthError;
@@ -37,8 +37,7 @@ const MESSAGE_CHARS_MAX: usize = 1_000;
 const NOT_FOUND: RangeInclusive<u64> = 40_401..=40_499;
 
 pub(super) struct RegistryTransport {
-    config: Registry,
-    options: RegistryOptions,
+    config: RegistryConfig,
     addresses: Addresses<String>,
     timeout: Duration,
     /// The client, and the certificates that it was built with.
@@ -46,16 +45,15 @@ pub(super) struct RegistryTransport {
 }
 
 impl RegistryTransport {
-    pub(super) fn new(config: &Registry, options: &RegistryOptions) -> Result<Self, Stop> {
+    pub(super) fn new(config: &RegistryConfig) -> Result<Self, Stop> {
         let usage = |why: String| Stop::new(StopKind::Usage, format!("schema registry: {why}"));
         let addresses = Addresses::of(config, |url| Ok::<_, Stop>(url.to_owned()))?
             .ok_or_else(|| usage("\"registry.url\" is not set".to_owned()))?;
         let timeout = Duration::from_millis(config.timeout_ms.max(1));
-        let tls = read_tls(config, options).map_err(usage)?;
+        let tls = read_tls(config).map_err(usage)?;
         let client = http::client(&config.urls, &tls, timeout).map_err(usage)?;
         Ok(Self {
             config: config.clone(),
-            options: options.clone(),
             addresses,
             timeout,
             client: Mutex::new((client, tls)),
@@ -116,7 +114,7 @@ impl RegistryTransport {
         let first = urls.next()?;
         let request = self.authorize(self.client().get(first)).await.ok()?;
         let headers = request.build().ok()?.headers().clone();
-        let tls = read_tls(&self.config, &self.options).ok()?;
+        let tls = read_tls(&self.config).ok()?;
         let client = http::configure_client(&self.config.urls, &tls, self.timeout).ok()?;
         let mut settings = SrSettings::new_builder(first.to_owned());
         for url in urls {
@@ -130,7 +128,7 @@ impl RegistryTransport {
     /// in the middle of a rotation, the previous client stays.
     fn client(&self) -> Client {
         let mut current = self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Ok(tls) = read_tls(&self.config, &self.options)
+        if let Ok(tls) = read_tls(&self.config)
             && tls != current.1
             && let Ok(client) = http::client(&self.config.urls, &tls, self.timeout)
         {
@@ -140,14 +138,14 @@ impl RegistryTransport {
     }
 
     async fn authorize(&self, request: RequestBuilder) -> Result<RequestBuilder, AuthError> {
-        let request = request.headers(self.options.headers.clone());
-        if let Some(source) = &self.options.token {
+        let request = request.headers(self.config.headers.clone());
+        if let Some(source) = &self.config.token {
             return Ok(request.bearer_auth(TokenCache::of(source).get().await?.value));
         }
         let Some(user) = &self.config.user else {
             return Ok(request);
         };
-        let password = match &self.options.password_file {
+        let password = match &self.config.password_file {
             Some(path) => Some(Secret::File(path.clone()).read()?),
             None => self.config.password.clone(),
         };
@@ -176,7 +174,7 @@ impl RegistryTransport {
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let error_code = body["error_code"].as_u64();
         let has_code = error_code.is_some_and(|code| NOT_FOUND.contains(&code));
-        if status == StatusCode::NOT_FOUND && self.options.requires_error_codes && !has_code {
+        if status == StatusCode::NOT_FOUND && self.config.requires_error_codes && !has_code {
             let reason = format!("{status} without an error code of the registry");
             return Err(RegistryFault::Unexpected(reason));
         }
@@ -195,9 +193,9 @@ impl RegistryTransport {
     }
 }
 
-fn read_tls(config: &Registry, options: &RegistryOptions) -> Result<HttpTls, String> {
-    let certificate = http::read_pem(options.cert_file.as_deref())?;
-    let key = http::read_pem(options.key_file.as_deref())?;
+fn read_tls(config: &RegistryConfig) -> Result<HttpTls, String> {
+    let certificate = http::read_pem(config.cert_file.as_deref())?;
+    let key = http::read_pem(config.key_file.as_deref())?;
     Ok(HttpTls {
         authorities: http::read_pem(config.ca_file.as_deref())?,
         identity: [certificate, key].concat(),

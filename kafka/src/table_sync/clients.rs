@@ -13,7 +13,7 @@ use walbraid_schemas::{Stop, StopKind};
 pub(super) use crate::client::Client;
 use crate::client::{self, Handle, LastError};
 use crate::error::{Error, classify_call};
-use crate::topic::{RangeReader, ReadError, TopicResponse, UnreadableBatch, fetch_layout};
+use crate::topic::{RangeReader, ReadError, TopicResponse, explain_unreadable_batch, fetch_layout};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);

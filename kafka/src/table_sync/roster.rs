@@ -21,8 +21,8 @@ use super::topics::{
 use super::writer::Writer;
 use crate::client::Probe;
 use crate::error::{Error, classify_call};
-use walbraid_schemas::error::ErrorCode;
 use crate::topic::{ReadError, TopicSpec, WHOLE_PARTITION};
+use walbraid_schemas::error::ErrorCode;
 
 /// A present or former subscriber.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

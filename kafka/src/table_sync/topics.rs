@@ -6,15 +6,15 @@ use std::time::Duration;
 use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, Offset};
-use walbraid_schemas::table_sync::settings::SnapshotSettings;
 use walbraid_schemas::StopKind;
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
 
 use super::clients::{Client, REQUEST_TIMEOUT, classify, partition_list};
 use super::writer::Writer;
 use crate::client::{self, LastError, Probe};
 use crate::error::Error;
-use walbraid_schemas::error::ErrorCode;
 use crate::topic::{self, SIDE_MESSAGE_BYTES_MAX, TopicRefusal, TopicResponse, TopicSpec};
+use walbraid_schemas::error::ErrorCode;
 
 const PROPAGATION_POLL: Duration = Duration::from_millis(25);
 

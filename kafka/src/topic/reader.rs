@@ -306,7 +306,7 @@ impl<C: ConsumerContext + 'static> RangeReader<BaseConsumer<C>> {
             // The batch may be in any partition, and beyond its range. So read each one alone.
             for rest in std::mem::take(&mut self.cursor.unread) {
                 if let Some(stop) = self.read_until_unreadable([rest].into(), cancel, &mut each)? {
-return Err(stop.into());
+                    return Err(stop.into());
                 }
             }
         }

@@ -14,9 +14,11 @@ use rdkafka::error::KafkaResult;
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{ClientConfig, Message};
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::envelope::schema_copy::{COMPLETE_HEADER, Collector, HEADER_PREFIX, PartPosition, WantedSchema};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::envelope::headers;
+use walbraid_schemas::envelope::schema_copy::{
+    COMPLETE_HEADER, Collector, HEADER_PREFIX, PartPosition, WantedSchema,
+};
+use walbraid_schemas::{Stop, StopKind};
 
 use super::existence::watermarks;
 use super::reader::RangeReader;

@@ -1,8 +1,8 @@
 //! Checks the envelope version that a record of the main topic declares.
 
 use rdkafka::message::{BorrowedMessage, Message};
-use walbraid_schemas::envelope::{Version, headers};
 use walbraid_schemas::Stop;
+use walbraid_schemas::envelope::{Version, headers};
 
 use crate::client::read_headers;
 

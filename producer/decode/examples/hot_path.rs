@@ -13,8 +13,8 @@ use walbraid_decode::pgoutput::message::{ColumnBody, Framing, Message, RelationB
 use walbraid_decode::{
     Assembler, Datum, Decoder, Encoder, Event, LinkPart, Protocol, Streaming, Tuple,
 };
-use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, TableRef, envelope};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, TableRef, envelope};
 
 const TRANSACTIONS: usize = 100_000;
 const ROUNDS: usize = 7;

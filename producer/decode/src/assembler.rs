@@ -30,7 +30,7 @@
 pub mod event;
 pub mod kept;
 pub mod message;
-pub mod preview;
+pub(crate) mod preview;
 pub mod sealed;
 pub mod streamed;
 pub mod streams;

@@ -200,10 +200,8 @@ impl From<Undecodable> for Stop {
         };
         let hint = refusal.hint().map(str::to_owned);
         Self {
-            kind,
-            message: refusal.to_string(),
-            detail: None,
             hint,
+            ..Self::new(kind, refusal.to_string())
         }
     }
 }

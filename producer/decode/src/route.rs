@@ -15,7 +15,9 @@ mod value;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use walbraid_schemas::envelope::lanes::{Dependency, LaneInfo, Layout, Rules, TRACKED_MAX, TrackedKey};
+use walbraid_schemas::envelope::lanes::{
+    Dependency, LaneInfo, Layout, Rules, TRACKED_MAX, TrackedKey,
+};
 use walbraid_schemas::{LinkKind, Lsn, TableRef, ddl};
 
 pub use self::catalog::{ForeignKey, TableKeys, UniqueKey};

@@ -8,10 +8,10 @@
 //! Added lanes are opened last. By then the existing lanes show the new layout, so a successor of a
 //! crashed producer starts the added lanes at the same LSN.
 
-use walbraid_schemas::envelope::{NO_CLAIM, Version};
-use walbraid_schemas::envelope::lanes::Layout;
-use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Stop, StopKind, chain};
 use walbraid_schemas::avro::fingerprint;
+use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::envelope::{NO_CLAIM, Version};
+use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Stop, StopKind, chain};
 
 use crate::claim::plan::{self, ClaimPlan};
 use crate::claim::session::WalsenderSession;
@@ -48,7 +48,7 @@ impl ClaimSteps<'_> {
             timelines: &session.timelines,
         };
         let (reader, before) = (&preflight.reader, &preflight.before);
-        let resume = self.options.resume.as_ref();
+        let resume = self.config.resume.as_ref();
         let locating = position.locate_lanes(reader, before, resume, &mut plan.survey, plan.layout);
         let mut locations = locating.await?;
         locations.resize(plan.lanes as usize, None);

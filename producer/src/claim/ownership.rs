@@ -8,8 +8,8 @@
 //! The hash covers the *names* of the publications, not their tables: what a publication holds
 //! changes with the WAL itself, the same for every reader of it. The order of names says nothing.
 
-use walbraid_schemas::{Claim, Lsn};
 use walbraid_schemas::avro::fingerprint;
+use walbraid_schemas::{Claim, Lsn};
 
 use crate::config::Publisher;
 
@@ -66,7 +66,7 @@ pub(crate) struct Claimant<'a> {
     pub confirmed_lsn: Lsn,
     pub two_phase_lsn: Lsn,
     /// Generation of the claim that was the newest before.
-    pub last_generation: i64,
+    pub(crate) last_generation: i64,
 }
 
 impl Claimant<'_> {

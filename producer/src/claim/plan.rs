@@ -11,7 +11,7 @@ use walbraid_schemas::envelope::lanes::{Layout, Rules};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::claim::steps::{ClaimPreflight, ClaimSteps};
-use crate::config::{Config, ResumeSource};
+use crate::config::{ProducerConfig, ResumeSource};
 use crate::error::ProducerFailure;
 use crate::log::survey::PartitionSurvey;
 use crate::log::{growth, last_claim};
@@ -30,12 +30,12 @@ pub(crate) struct ClaimPlan {
     /// The number of lanes to write.
     pub lanes: u32,
     pub rules: Rules,
-    pub is_draining: bool,
+    pub(crate) is_draining: bool,
 }
 
 impl ClaimPlan {
     /// The configuration with the publications and the origin filter of the plan's rules.
-    pub(crate) fn apply_to(&self, config: &mut Config) {
+    pub(crate) fn apply_to(&self, config: &mut ProducerConfig) {
         config
             .publisher
             .publications
@@ -54,7 +54,7 @@ impl ClaimSteps<'_> {
         earlier: Option<&ClaimPlan>,
     ) -> Result<Option<ClaimPlan>, ProducerFailure> {
         let (reader, before, kafka) = (&preflight.reader, &preflight.before, &self.config.kafka);
-        let configured = self.options.lane_count(kafka);
+        let configured = self.config.lane_count();
         let is_single = configured == 1 && preflight.is_version_1;
         if kafka.lane != 0 || is_single && reader.partitions().await? <= 1 {
             return Ok(None);
@@ -112,10 +112,8 @@ impl ClaimSteps<'_> {
         rules.publications.sort();
         rules.publications.dedup();
         rules.local_origin_only = self.config.publisher.local_origin_only;
-        if let Some(routing) = &self.options.routing {
-            rules.key.clone_from(&routing.key);
-            rules.table_keys.clone_from(&routing.table_keys);
-        }
+        rules.key.clone_from(&self.config.routing.key);
+        rules.table_keys.clone_from(&self.config.routing.table_keys);
         rules
     }
 

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::topic::RECHECK_DELAY;
 use walbraid_schemas::StopKind;
 
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::ProducerFailure;
 use crate::log::topic::{self, Topic};
 use crate::metrics::RetryCause;
@@ -18,7 +18,7 @@ use crate::source::publication;
 /// Returns how a claim, or what precedes one, has ended, after a second look at its stop. `then` is
 /// the topic as it was when the claim began.
 pub(crate) async fn take<T>(
-    config: &Config,
+    config: &ProducerConfig,
     shutdown: &CancellationToken,
     then: Option<&Topic>,
     ended: Result<T, ProducerFailure>,
@@ -57,7 +57,7 @@ pub(crate) async fn take<T>(
 
 /// Whether the topic is there after all: a broker that has just started may not know its topics
 /// yet.
-async fn is_there(config: &Config) -> bool {
+async fn is_there(config: &ProducerConfig) -> bool {
     !matches!(
         topic::look(&config.kafka).await,
         Ok(None) | Err(ProducerFailure::Definite(_))
@@ -66,7 +66,7 @@ async fn is_there(config: &Config) -> bool {
 
 /// Whether the topic's limit has been lowered, so that the next claim writes smaller batches or
 /// records. If Kafka does not respond, the next claim finds that out.
-async fn takes_less(config: &Config, then: &Topic) -> bool {
+async fn takes_less(config: &ProducerConfig, then: &Topic) -> bool {
     let limits = &config.limits;
     match topic::look(&config.kafka).await {
         Ok(Some(now)) => now.batch_bytes_max(limits) < then.batch_bytes_max(limits),

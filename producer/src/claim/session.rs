@@ -28,7 +28,7 @@ use walbraid_wire::replication::{self, OriginFilter, ReplicationOptions, SystemI
 use walbraid_wire::{Error, Sql, SqlState};
 
 use crate::claim::ownership::PgoutputOptions;
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::{self, ProducerFailure};
 use crate::log::last_claim;
 use crate::log::reader::LaneReader;
@@ -61,13 +61,13 @@ pub(crate) struct WalsenderSession {
     pub options: PgoutputOptions,
     pub facts: Facts,
     pub system_identifier: String,
-    pub timelines: PublisherTimelines,
+    pub(crate) timelines: PublisherTimelines,
     /// Where the slot stands.
     pub confirmed: Lsn,
     /// How large transactions come.
     pub streaming: Streaming,
     /// They come whole until the slot has reached the end that the WAL has now.
-    pub is_whole_for_now: bool,
+    pub(crate) is_whole_for_now: bool,
     /// How prepared ones come.
     pub decoding: TwoPhaseDecoding,
     /// From where on the slot decodes at PREPARE.
@@ -88,16 +88,16 @@ pub(crate) struct TopicFacts<'a> {
     /// How far it reaches, if the claim before this one ended with all of it confirmed.
     pub settled: Option<Lsn>,
     /// The claim uses earlier publications, which may have been dropped since.
-    pub is_draining: bool,
+    pub(crate) is_draining: bool,
     /// The claim does not ask for logical messages.
-    pub omits_messages: bool,
+    pub(crate) omits_messages: bool,
     /// The claim reads the existing WAL without streaming.
-    pub forbids_streaming: bool,
+    pub(crate) forbids_streaming: bool,
 }
 
 /// Takes the slot.
 pub(crate) async fn open(
-    config: &Config,
+    config: &ProducerConfig,
     metrics: &ProducerMetrics,
     shutdown: &CancellationToken,
     log: TopicFacts<'_>,
@@ -121,7 +121,7 @@ pub(crate) async fn open(
 }
 
 struct SessionOpening<'a> {
-    config: &'a Config,
+    config: &'a ProducerConfig,
     metrics: &'a ProducerMetrics,
     shutdown: &'a CancellationToken,
     log: TopicFacts<'a>,

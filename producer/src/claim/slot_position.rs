@@ -11,7 +11,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Sql;
 use walbraid_wire::replication::SystemIdentity;
 
-use crate::config::{Config, Options, ResumeSource};
+use crate::config::{ProducerConfig, ResumeSource};
 use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
 use crate::log::last_claim::{self, PreviousClaim};
@@ -29,9 +29,9 @@ const REREADS: u32 = 6;
 const REREAD_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a producer would refuse slot and log, if it would. Fails when one of them cannot be asked.
-pub async fn look(config: &Config, options: &Options) -> Result<Option<Stop>, Stop> {
+pub async fn look(config: &ProducerConfig) -> Result<Option<Stop>, Stop> {
     let reader = LaneReader::new(&config.kafka)?;
-    let looked = compare(config, options, &reader).await;
+    let looked = compare(config, &reader).await;
     reader.close().await;
     match looked {
         Ok(()) => Ok(None),
@@ -40,11 +40,7 @@ pub async fn look(config: &Config, options: &Options) -> Result<Option<Stop>, St
     }
 }
 
-async fn compare(
-    config: &Config,
-    options: &Options,
-    reader: &LaneReader,
-) -> Result<(), ProducerFailure> {
+async fn compare(config: &ProducerConfig, reader: &LaneReader) -> Result<(), ProducerFailure> {
     let name = &config.publisher.slot;
     let sql = connect::sql(&config.publisher).await?;
     let is_primary = facts::refuse_stand_by(&sql).await;
@@ -62,7 +58,7 @@ async fn compare(
     let Some((None, Some(confirmed))) = standing else {
         return Ok(());
     };
-    let before = last_claim::read(reader, config, options.resume.as_ref()).await?;
+    let before = last_claim::read(reader, config, config.resume.as_ref()).await?;
     let (identity, timelines) = identify(config, before.timeline).await?;
     let mut slot = SlotPosition {
         config,
@@ -77,7 +73,7 @@ async fn compare(
     if let Some((layout, _)) = survey.layout() {
         survey.lanes(&config.kafka.topic)?;
         slot.confirmed = confirmed.max(layout.since_lsn);
-        let resume = options.resume.as_ref();
+        let resume = config.resume.as_ref();
         return slot
             .locate_lanes(reader, &before, resume, &mut survey, layout)
             .await
@@ -88,7 +84,10 @@ async fn compare(
 }
 
 /// The slot's row, from the server that should hold it.
-async fn inspect_slot(config: &Config, primary: &Sql) -> Result<Option<Slot>, ProducerFailure> {
+async fn inspect_slot(
+    config: &ProducerConfig,
+    primary: &Sql,
+) -> Result<Option<Slot>, ProducerFailure> {
     let session = SlotSession::connect(&config.publisher, primary).await?;
     let found = slot::inspect(&session, &config.publisher.slot).await?;
     session.close().await;
@@ -102,7 +101,7 @@ async fn inspect_slot(config: &Config, primary: &Sql) -> Result<Option<Slot>, Pr
 
 /// Runs [`connect::timelines`] on a connection of its own.
 async fn identify(
-    config: &Config,
+    config: &ProducerConfig,
     known: u32,
 ) -> Result<(SystemIdentity, PublisherTimelines), ProducerFailure> {
     let mut connection = connect::connect(&config.publisher, None).await?;
@@ -115,10 +114,10 @@ async fn identify(
 
 /// The slot, as the publisher reports it.
 pub(crate) struct SlotPosition<'a> {
-    pub config: &'a Config,
+    pub config: &'a ProducerConfig,
     pub system_identifier: &'a str,
     pub confirmed: Lsn,
-    pub timelines: &'a PublisherTimelines,
+    pub(crate) timelines: &'a PublisherTimelines,
 }
 
 /// Where the chain resumes.
@@ -127,7 +126,7 @@ pub(crate) struct ResumeLocation {
     /// The end of the link before the slot's confirmed LSN.
     pub previous_end_lsn: Lsn,
     /// The highest claim number in use.
-    pub highest_claim: i64,
+    pub(crate) highest_claim: i64,
 }
 
 impl SlotPosition<'_> {
@@ -191,9 +190,7 @@ impl SlotPosition<'_> {
                 timelines: self.timelines,
             };
             let mut location = position.locate(&reader, &before, offsets.end).await;
-            if let Err(
-                ProducerFailure::Definite(stop),
-            ) = &mut location
+            if let Err(ProducerFailure::Definite(stop)) = &mut location
                 && lane > 0
             {
                 stop.message = format!("lane {lane}: {}", stop.message);

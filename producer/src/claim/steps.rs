@@ -12,7 +12,6 @@
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
-use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::envelope::lanes::LANES_MAX;
 use walbraid_schemas::error::{Notice, Remedy};
@@ -21,7 +20,7 @@ use walbraid_schemas::{Claim, Lsn, Stop, StopKind, chain};
 use crate::claim::ownership::Claimant;
 use crate::claim::session::WalsenderSession;
 use crate::claim::slot_position::SlotPosition;
-use crate::config::{Config, Options};
+use crate::config::ProducerConfig;
 use crate::error::{self, ProducerFailure};
 use crate::log::claim_copy::ClaimCopy;
 use crate::log::last_claim::{self, PreviousClaim};
@@ -37,23 +36,23 @@ use crate::metrics::{ProducerMetrics, ProducerState};
 pub(crate) struct ClaimPreflight {
     pub topic: Topic,
     pub registry: Arc<SchemaRegistry>,
-    pub envelope_schema_id: i32,
+    pub(crate) envelope_schema_id: i32,
     pub reader: Arc<LaneReader>,
     pub before: PreviousClaim,
     /// The newest record is known to be that of a single lane.
-    pub is_version_1: bool,
+    pub(crate) is_version_1: bool,
 }
 
 /// A claim that Kafka acknowledged. It is known as soon as it is written: whatever fails behind it,
 /// the notice goes under it.
 pub(crate) struct AcknowledgedClaim {
     pub number: i64,
-    pub writer_config: WriterConfig,
+    pub(crate) writer_config: WriterConfig,
 }
 
 /// An acknowledged claim, with the position at which the chain continues.
 pub(crate) struct PlacedClaim {
-    pub writer_config: WriterConfig,
+    pub(crate) writer_config: WriterConfig,
     pub writer: KafkaWriter,
     pub lanes: Vec<OpenedLane>,
     /// Every link that ends at or below this LSN is in the topic.
@@ -64,22 +63,18 @@ pub(crate) struct PlacedClaim {
 
 /// The context that the steps share.
 pub(crate) struct ClaimSteps<'a> {
-    pub config: &'a Config,
-    pub options: &'a Options,
+    pub config: &'a ProducerConfig,
     pub metrics: &'a ProducerMetrics,
     pub shutdown: &'a CancellationToken,
 }
 
 impl ClaimSteps<'_> {
-    pub(crate) async fn preflight(
-        &self,
-        options: &RegistryOptions,
-    ) -> Result<ClaimPreflight, ProducerFailure> {
+    pub(crate) async fn preflight(&self) -> Result<ClaimPreflight, ProducerFailure> {
         let kafka = &self.config.kafka;
         // Created first, so that it connects in the meantime.
         let reader = Arc::new(LaneReader::new(kafka)?);
         let topic = topic::look(kafka).await?;
-        let unfit = match self.options.lane_count(kafka) {
+        let unfit = match self.config.lane_count() {
             1 => topic::unfit,
             2..=LANES_MAX => topic::unfit_to_grow,
             _ => {
@@ -90,8 +85,8 @@ impl ClaimSteps<'_> {
         if let Some(stop) = unfit(topic.as_ref(), kafka, &self.config.limits) {
             return Err(stop.into());
         }
-        let registry = Arc::new(SchemaRegistry::new(self.config, options)?);
-        let last_claim = last_claim::read(&reader, self.config, self.options.resume.as_ref());
+        let registry = Arc::new(SchemaRegistry::new(self.config)?);
+        let last_claim = last_claim::read(&reader, self.config, self.config.resume.as_ref());
         let (envelope_schema_id, before) = tokio::join!(registry.envelope(), last_claim);
         let (envelope_schema_id, mut before) = (envelope_schema_id?, before?);
         let is_version_1 = before.envelope_schema_id == envelope_schema_id;
@@ -203,7 +198,7 @@ impl ClaimSteps<'_> {
     }
 
     pub(super) fn writer(&self, topic: &Topic) -> Result<KafkaWriter, ProducerFailure> {
-        let Config { kafka, limits, .. } = self.config;
+        let ProducerConfig { kafka, limits, .. } = self.config;
         let config = properties::producer(kafka, limits, topic.batch_bytes_max(limits))?;
         KafkaWriter::new(&config, &kafka.topic, kafka.lane)
             .map_err(|error| error::kafka_call(&error, &kafka.topic))
@@ -254,7 +249,9 @@ impl ClaimSteps<'_> {
         };
         let is_mistyped = claimed.is_none() && before.claim.as_ref().is_some_and(is_other_source);
         let mut notice = Notice::from(stop);
-if is_mistyped { notice.remedy = Remedy::Other; }
+        if is_mistyped {
+            notice.remedy = Remedy::Other;
+        }
         let (number, writer_config) = match claimed {
             Some(claimed) => (claimed.number, claimed.writer_config),
             None => (before.claim_offset, self.previous_writer_config(before)),

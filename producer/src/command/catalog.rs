@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
-use walbraid_schemas::inventory::PUBLICATION_TABLES;
-use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::sql::quote;
 use walbraid_wire::{Error, fetch_listing};
 

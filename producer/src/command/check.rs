@@ -10,7 +10,7 @@ use walbraid_wire::{Error, Sql};
 
 use crate::command::catalog;
 use crate::command::setup::reach_registry;
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error;
 use crate::log::{distance, reader, topic};
 use crate::source::facts::{self, Facts};
@@ -19,7 +19,7 @@ use crate::source::{connect, failover, publication, slot, two_phase};
 use crate::stream::spool;
 
 /// Looks at the publisher, Kafka and the registry.
-pub async fn check(config: &Config) -> Vec<Finding> {
+pub async fn check(config: &ProducerConfig) -> Vec<Finding> {
     let mut findings = publisher_findings(config).await;
     // A publisher that cannot be queried has been reported.
     if let Ok(sql) = connect::sql(&config.publisher).await {
@@ -30,14 +30,14 @@ pub async fn check(config: &Config) -> Vec<Finding> {
     }
     findings.extend(kafka_findings(config).await);
     findings.extend(spool_finding(config).await);
-    if !config.registry.urls.is_empty() {
+    if !config.kafka.registry.urls.is_empty() {
         findings.push(CheckId::RegistryConnection.report(registry(config).await));
     }
     findings
 }
 
 /// Checks the spool directory, if the configuration needs one.
-pub async fn spool_finding(config: &Config) -> Option<Finding> {
+pub async fn spool_finding(config: &ProducerConfig) -> Option<Finding> {
     if !config.publisher.may_come_early() {
         return None;
     }
@@ -46,7 +46,7 @@ pub async fn spool_finding(config: &Config) -> Option<Finding> {
 }
 
 /// Checks the publisher's connections, settings, publications and slot.
-pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
+pub async fn publisher_findings(config: &ProducerConfig) -> Vec<Finding> {
     let sql = match connect::sql(&config.publisher).await {
         Ok(sql) => sql,
         Err(error) => {
@@ -90,7 +90,7 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
 async fn open_slot_server<'a>(
     primary: &'a Sql,
     facts: Facts,
-    config: &Config,
+    config: &ProducerConfig,
 ) -> Result<(SlotSession<'a>, Facts), Stop> {
     let server = SlotSession::connect(&config.publisher, primary).await?;
     let facts = server.read_facts(facts).await;
@@ -98,7 +98,7 @@ async fn open_slot_server<'a>(
 }
 
 /// A replication connection is let in by rules of its own.
-async fn replication_finding(config: &Config) -> Finding {
+async fn replication_finding(config: &ProducerConfig) -> Finding {
     const SUBJECT: &str = "publisher: replication connection";
     let connected = connect::connect(&config.publisher, None).await;
     let identified = match connected {
@@ -128,7 +128,7 @@ fn forgets_added(version_number: i32) -> bool {
     fixed.is_some_and(|fixed| version_number < *fixed)
 }
 
-fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
+fn settings(facts: &Facts, config: &ProducerConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     if forgets_added(facts.version_number) {
         findings.push(
@@ -195,7 +195,7 @@ fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
     findings
 }
 
-async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding> {
+async fn publication_findings(sql: &Sql, facts: &Facts, config: &ProducerConfig) -> Vec<Finding> {
     const SUBJECT: &str = "publisher: publication";
     let names = &config.publisher.publications;
     let stop = match publication::existing(sql, facts, names).await {
@@ -358,7 +358,7 @@ impl TableWarning {
 async fn slot_findings(
     (primary, sql): (&Sql, &Sql),
     facts: &Facts,
-    config: &Config,
+    config: &ProducerConfig,
 ) -> Vec<Finding> {
     let name = &config.publisher.slot;
     match slot::inspect(sql, name).await {
@@ -386,7 +386,7 @@ async fn slot_findings(
 }
 
 /// Checks the connection to Kafka and the topic.
-pub async fn kafka_findings(config: &Config) -> Vec<Finding> {
+pub async fn kafka_findings(config: &ProducerConfig) -> Vec<Finding> {
     let (kafka, limits) = (&config.kafka, &config.limits);
     let found = match topic::inspect(kafka).await {
         Ok(found) => found,
@@ -417,7 +417,7 @@ fn hidden_settings(topic: &str) -> Stop {
 }
 
 /// Why the registry cannot be used, if it cannot.
-pub async fn registry(config: &Config) -> Option<Stop> {
+pub async fn registry(config: &ProducerConfig) -> Option<Stop> {
     reach_registry(config).await.err()
 }
 

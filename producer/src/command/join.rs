@@ -10,15 +10,16 @@ use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind};
 pub use self::around::{JoinPoint, NearbyCommit};
 use self::last_link::{LaneStart, find_last_link};
 use super::setup::first_record;
-use crate::config::{Config, Kafka};
+use crate::config::ProducerConfig;
 use crate::error::ProducerFailure;
 use crate::log::reader::LaneReader;
 use crate::log::{last_claim, topic};
+use walbraid_kafka::topic::TopicConfig;
 
 /// The stream name and incarnation in the topic, unless it is missing, empty, or written from
 /// another slot than the configured one, which is at `confirmed`.
 pub async fn topic_owner(
-    config: &Config,
+    config: &ProducerConfig,
     system_identifier: &str,
     confirmed: Lsn,
 ) -> Result<Option<(String, Incarnation)>, Stop> {
@@ -32,7 +33,7 @@ pub async fn topic_owner(
         let Some((stream, incarnation)) = headers::parse_key(key.as_bytes()) else {
             return Ok(None);
         };
-        let config = Config {
+        let config = ProducerConfig {
             stream: stream.to_owned(),
             ..config.clone()
         };
@@ -56,7 +57,7 @@ pub async fn topic_owner(
 }
 
 /// The publications of the last producer, if the topic still holds its claim.
-pub async fn publications(config: &Config) -> Result<Option<Vec<String>>, Stop> {
+pub async fn publications(config: &ProducerConfig) -> Result<Option<Vec<String>>, Stop> {
     let reader = LaneReader::new(&config.kafka)?;
     let before = last_claim::read(&reader, config, None).await;
     reader.close().await;
@@ -68,7 +69,7 @@ pub async fn publications(config: &Config) -> Result<Option<Vec<String>>, Stop> 
 /// `confirmed` is the slot's confirmed LSN, up to which all lanes are complete. Without it, the
 /// subscriber starts at the stream's first record.
 pub async fn start_positions(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     incarnation: Incarnation,
     confirmed: Option<Lsn>,
 ) -> Result<(Lsn, Vec<Position>), Stop> {
@@ -77,7 +78,7 @@ pub async fn start_positions(
 }
 
 async fn find_lane_starts(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     incarnation: Incarnation,
     confirmed: Option<Lsn>,
 ) -> Result<(Lsn, Vec<LaneStart>), ProducerFailure> {
@@ -86,7 +87,7 @@ async fn find_lane_starts(
         .map_or(0, |topic| topic.partitions);
     let (mut start, mut lanes) = (confirmed, Vec::new());
     for lane in 0..partitions {
-        let reader = LaneReader::new(&Kafka {
+        let reader = LaneReader::new(&TopicConfig {
             lane,
             ..kafka.clone()
         })?;
@@ -119,7 +120,7 @@ async fn find_lane_starts(
     }
 }
 
-fn truncated(kafka: &Kafka, confirmed: Option<Lsn>) -> Stop {
+fn truncated(kafka: &TopicConfig, confirmed: Option<Lsn>) -> Stop {
     let (what, hint) = match confirmed {
         Some(_) => (
             "the slot's position",

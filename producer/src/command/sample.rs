@@ -11,10 +11,10 @@ use walbraid_schemas::envelope::Version;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind, Table, TableRef};
 
-use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::properties;
 use crate::log::reader::{Found, LaneReader};
+use walbraid_kafka::topic::TopicConfig;
 
 /// Records read at each end of the lane.
 const END_RECORDS: i64 = 256;
@@ -26,21 +26,21 @@ const COPIES: &str = "kafka: schemas";
 /// The oldest and newest records of a lane, without their rows.
 #[derive(Debug)]
 pub struct Sample {
-    kafka: Kafka,
+    kafka: TopicConfig,
     first_offset: i64,
     records: Vec<Found>,
 }
 
 impl Sample {
     /// Reads the sample.
-    pub async fn read(kafka: &Kafka) -> Result<Self, Stop> {
+    pub async fn read(kafka: &TopicConfig) -> Result<Self, Stop> {
         let reader = LaneReader::new(kafka)?;
         let sample = Self::read_with(kafka, &reader).await;
         reader.close().await;
         Ok(sample?)
     }
 
-    async fn read_with(kafka: &Kafka, reader: &LaneReader) -> Result<Self, ProducerFailure> {
+    async fn read_with(kafka: &TopicConfig, reader: &LaneReader) -> Result<Self, ProducerFailure> {
         let keep = |records: &mut Vec<Found>, mut found: Found| {
             if let Body::Part(part) = &mut found.envelope.body {
                 (part.changes, part.fragment) = (Vec::new(), None);

@@ -3,11 +3,11 @@
 //! Owns the first record of a new incarnation. It is written when the slot has just been made: no
 //! link ends up to the slot's consistent point, and what follows it is the log.
 
-use walbraid_schemas::envelope::{NO_CLAIM, Version};
 use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::envelope::{NO_CLAIM, Version};
 use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
 
-use crate::config::{Config, Options, RegistryOptions};
+use crate::config::ProducerConfig;
 use crate::error::{self, ProducerFailure};
 use crate::hints::BEGIN_ANEW;
 use crate::log::publish::KafkaWriter;
@@ -21,25 +21,7 @@ const FIRST_RECORDS: i64 = 100;
 
 /// Writes the first record of a new incarnation, and registers its schema.
 pub async fn first_heartbeat(
-    config: &Config,
-    incarnation: Incarnation,
-    timeline: u32,
-    consistent_point: Lsn,
-) -> Result<(), Stop> {
-    first_heartbeat_with_options(
-        config,
-        &Options::default(),
-        incarnation,
-        timeline,
-        consistent_point,
-    )
-    .await
-}
-
-/// Like [`first_heartbeat`], with optional settings.
-pub async fn first_heartbeat_with_options(
-    config: &Config,
-    options: &Options,
+    config: &ProducerConfig,
     incarnation: Incarnation,
     timeline: u32,
     consistent_point: Lsn,
@@ -49,13 +31,13 @@ pub async fn first_heartbeat_with_options(
         timeline,
         options_hash: 0,
     };
-    Ok(write(config, options, identity, consistent_point).await?)
+    Ok(write(config, identity, consistent_point).await?)
 }
 
 /// Registers the schema of the first record, without writing that record.
-pub async fn register_envelope(config: &Config, options: &Options) -> Result<(), Stop> {
-    let registry = SchemaRegistry::new(config, &options.registry)?;
-    let version = choose_version(options.lane_count(&config.kafka));
+pub async fn register_envelope(config: &ProducerConfig) -> Result<(), Stop> {
+    let registry = SchemaRegistry::new(config)?;
+    let version = choose_version(config.lane_count());
     Ok(registry.envelope_of(version).await.map(drop)?)
 }
 
@@ -65,7 +47,7 @@ fn choose_version(lanes: u32) -> Version {
 
 /// Where the log of an incarnation starts, as its first record says. A producer may have carried
 /// more of it since, and moved the slot.
-pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn, Stop> {
+pub async fn log_start(config: &ProducerConfig, incarnation: Incarnation) -> Result<Lsn, Stop> {
     let reader = LaneReader::new(&config.kafka)?;
     let first = first_record(&reader, incarnation).await;
     reader.close().await;
@@ -95,40 +77,26 @@ pub(super) async fn first_record(
 }
 
 /// Fails if a configured registry does not answer as one.
-pub async fn reach_registry(config: &Config) -> Result<(), Stop> {
-    let registry = SchemaRegistry::new(config, &RegistryOptions::default())?;
+pub async fn reach_registry(config: &ProducerConfig) -> Result<(), Stop> {
+    let registry = SchemaRegistry::new(config)?;
     match registry.client() {
         Some(client) => Ok(client.reach().await?),
         None => Ok(()),
     }
 }
 
-/// Removes the topic's subjects from the registry and returns their names. Those of `tables`, each
-/// with its schema in front, are found whatever the registry lists.
-pub async fn drop_subjects(
-    config: &Config,
-    tables: &[(String, String)],
-) -> Result<Vec<String>, Stop> {
-    let registry = SchemaRegistry::new(config, &RegistryOptions::default())?;
-    match registry.client() {
-        Some(client) => Ok(client.remove_subjects(tables).await?),
-        None => Ok(Vec::new()),
-    }
-}
-
 async fn write(
-    config: &Config,
-    options: &Options,
+    config: &ProducerConfig,
     identity: StreamIdentity,
     consistent_point: Lsn,
 ) -> Result<(), ProducerFailure> {
-    let Config { kafka, limits, .. } = config;
+    let ProducerConfig { kafka, limits, .. } = config;
     let topic = topic::look(kafka).await?;
     if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
         return Err(stop.into());
     }
-    let registry = SchemaRegistry::new(config, &options.registry)?;
-    let lanes = options.lane_count(kafka);
+    let registry = SchemaRegistry::new(config)?;
+    let lanes = config.lane_count();
     let version = choose_version(lanes);
     let mut writer_config =
         WriterConfig::new(config, identity, registry.envelope_of(version).await?);

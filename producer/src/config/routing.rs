@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Kafka, Options};
+use super::ProducerConfig;
 
 /// The routing columns. A transaction goes to the lane of its first changed row.
 #[derive(Debug, Clone, Default)]
@@ -11,16 +11,11 @@ pub struct Routing {
     pub key: String,
     /// Overrides of `key`, by `schema.table` or by `table`.
     pub table_keys: BTreeMap<String, String>,
-    /// The group whose offsets suggest which lanes are behind. The default is `walbraid.<stream>`.
-    pub consumer_group: Option<String>,
 }
 
-impl Options {
+impl ProducerConfig {
     /// The number of lanes that the stream should have at least.
-    pub(crate) fn lane_count(&self, kafka: &Kafka) -> u32 {
-        match self.routing {
-            Some(_) if kafka.lane == 0 => kafka.partitions.max(1).unsigned_abs(),
-            _ => 1,
-        }
+    pub(crate) fn lane_count(&self) -> u32 {
+        self.kafka.partitions.max(1).unsigned_abs()
     }
 }

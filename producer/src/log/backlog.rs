@@ -20,10 +20,10 @@ use walbraid_schemas::envelope::lanes::{LaneInfo, Layout, TrackedKey};
 use walbraid_schemas::envelope::schema_copy::Collector;
 use walbraid_schemas::{Body, Change, Lsn, Part};
 
-use crate::config::Kafka;
 use crate::log::properties;
 use crate::log::reader::{self, LaneReader};
 use crate::log::record::StreamIdentity;
+use walbraid_kafka::topic::TopicConfig;
 
 /// The newest records of all lanes together, and the memory that they may take.
 const RECENT_RECORDS: i64 = 4_096;
@@ -44,7 +44,7 @@ pub(crate) type GroupOffsets = BTreeMap<u32, i64>;
 
 /// Asks for a group's offsets in the background. Any failure closes the channel.
 pub(crate) fn request_offsets(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     group: &str,
     lanes: u32,
 ) -> oneshot::Receiver<GroupOffsets> {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
-use walbraid_schemas::envelope::{self, NO_CLAIM};
 use walbraid_schemas::envelope::lanes::Rules;
+use walbraid_schemas::envelope::{self, NO_CLAIM};
 use walbraid_schemas::{Body, Claim, Stop, StopKind};
 
 use crate::error::ProducerFailure;

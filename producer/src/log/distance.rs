@@ -12,9 +12,10 @@ use rdkafka::consumer::Consumer;
 use rdkafka::metadata::Metadata;
 use walbraid_schemas::error::finding::Finding;
 
-use crate::config::{Kafka, Limits};
+use crate::config::Limits;
 use crate::log::properties::BATCH_BYTES_MAX;
 use crate::log::topic::{self, MESSAGE_BYTES, REQUEST_TIMEOUT, Topic, TopicAdmin};
+use walbraid_kafka::topic::TopicConfig;
 
 /// The longest round trip that counts as near.
 const NEAR_ROUND_TRIP: Duration = Duration::from_millis(10);
@@ -40,7 +41,11 @@ const REMEDY: &str = "Set socket.receive.buffer.bytes and socket.send.buffer.byt
 type BrokerBuffers = (i32, [Option<i64>; 2]);
 
 /// Measures the round trip from this host. If it is long, checks the brokers and the topic.
-pub(crate) async fn check(found: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
+pub(crate) async fn check(
+    found: Option<&Topic>,
+    kafka: &TopicConfig,
+    limits: &Limits,
+) -> Vec<Finding> {
     // The check of the connection reports why Kafka cannot be used.
     let Ok(admin) = TopicAdmin::new(kafka).map(Arc::new) else {
         return Vec::new();
@@ -226,7 +231,7 @@ mod tests {
                 max_message_bytes,
                 ..Topic::default()
             };
-            let finding = judge_batches(FAR, "t", &found, &Limits::default());
+            let finding = judge_batches(FAR, "t", &found, &crate::config::sample::build_limits());
             assert_eq!(finding.is_some(), is_reported, "{found:?}");
         }
     }

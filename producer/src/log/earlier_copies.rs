@@ -15,9 +15,9 @@ use walbraid_schemas::envelope::schema_copy::{self, COMPLETE_HEADER, Collector};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Body, Incarnation, Table, TableRef};
 
-use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::reader::{self, LaneReader};
+use walbraid_kafka::topic::TopicConfig;
 
 const FIRST_WINDOW_RECORDS: i64 = 8;
 const WINDOW_RECORDS_MAX: i64 = 2_048;
@@ -38,7 +38,7 @@ pub(crate) fn write_texts(table: &Table, facts: Option<&TableFacts>) -> SchemaTe
 /// The schemas to repeat in each lane, for the records before its offset in `ends`. It retries
 /// without a limit, because the claim's writer reports the failures of Kafka.
 pub(crate) async fn find_unrepeated(
-    kafka: Kafka,
+    kafka: TopicConfig,
     incarnation: Incarnation,
     ends: Vec<i64>,
 ) -> Vec<Vec<SchemaTexts>> {
@@ -52,7 +52,7 @@ pub(crate) async fn find_unrepeated(
 }
 
 async fn search_lanes(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     incarnation: Incarnation,
     ends: &[i64],
 ) -> Result<Vec<Vec<SchemaTexts>>, ProducerFailure> {

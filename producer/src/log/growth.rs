@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use walbraid_schemas::envelope::{NO_CLAIM, Version};
 use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::envelope::{NO_CLAIM, Version};
 use walbraid_schemas::{Body, Claim, Incarnation, Lsn, Stop};
 
-use crate::config::{Config, Kafka, Options};
+use crate::config::ProducerConfig;
 use crate::error::{self, ProducerFailure};
 use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
@@ -17,6 +17,7 @@ use crate::log::record::{self, StreamIdentity, WriterConfig};
 use crate::log::registry::SchemaRegistry;
 use crate::log::survey::PartitionSurvey;
 use crate::log::{properties, topic};
+use walbraid_kafka::topic::TopicConfig;
 
 /// How often a running producer looks for a request.
 const POLL: Duration = Duration::from_secs(2);
@@ -24,15 +25,11 @@ const POLL: Duration = Duration::from_secs(2);
 /// Raises the stream's lane count to `kafka.partitions`, creating partitions as needed. The
 /// producer switches to them within seconds, or at its next start. Returns false if there was
 /// nothing to do, or if the topic has no record of the incarnation.
-pub async fn add_lanes(
-    config: &Config,
-    options: &Options,
-    incarnation: Incarnation,
-) -> Result<bool, Stop> {
+pub async fn add_lanes(config: &ProducerConfig, incarnation: Incarnation) -> Result<bool, Stop> {
     if config.kafka.partitions < 2 || topic::find(&config.kafka).await?.is_none() {
         return Ok(false);
     }
-    let registry = SchemaRegistry::new(config, &options.registry)?;
+    let registry = SchemaRegistry::new(config)?;
     let reader = LaneReader::new(&config.kafka)?;
     let added = async {
         let mut survey = PartitionSurvey::new(incarnation);
@@ -49,11 +46,11 @@ pub async fn add_lanes(
 
 /// Creates the partitions and writes the request, unless the survey shows both.
 pub(crate) async fn request(
-    config: &Config,
+    config: &ProducerConfig,
     registry: &SchemaRegistry,
     survey: &PartitionSurvey,
 ) -> Result<bool, ProducerFailure> {
-    let Config { kafka, limits, .. } = config;
+    let ProducerConfig { kafka, limits, .. } = config;
     let lanes = kafka.partitions.unsigned_abs();
     if lanes <= survey.requested().max(survey.lanes(&kafka.topic)?) {
         return Ok(false);
@@ -95,7 +92,7 @@ pub(crate) async fn request(
 
 /// Returns when more than `lanes` lanes have been requested. Errors only delay that.
 pub(crate) async fn until_requested(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     shared: &LaneReader,
     incarnation: Incarnation,
     lanes: u32,

@@ -11,12 +11,13 @@ use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::error::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 
-use crate::config::{Config, Kafka, ResumePoint, ResumeSource};
+use crate::config::{ProducerConfig, ResumePoint, ResumeSource};
 use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
 use crate::log::claim_copy::ClaimCopy;
 use crate::log::reader::{Found, LaneReader};
 use crate::metrics::RetryCause;
+use walbraid_kafka::topic::TopicConfig;
 
 /// What the lane says.
 #[derive(Debug, Clone)]
@@ -26,7 +27,7 @@ pub(crate) struct PreviousClaim {
     /// The life of the stream that the lane is in.
     pub incarnation: Incarnation,
     /// The schema's id under which the newest record was written.
-    pub envelope_schema_id: i32,
+    pub(crate) envelope_schema_id: i32,
     /// The timeline of the newest record; 0 if there is none.
     pub timeline: u32,
     /// The claim offset that the newest record names.
@@ -42,7 +43,7 @@ pub(crate) struct PreviousClaim {
 /// Looks at the newest record of the lane and at its claim.
 pub(crate) async fn read(
     reader: &LaneReader,
-    config: &Config,
+    config: &ProducerConfig,
     resume: Option<&Arc<dyn ResumeSource>>,
 ) -> Result<PreviousClaim, ProducerFailure> {
     let end = reader.end_of(Some(&config.stream)).await?;
@@ -115,7 +116,7 @@ async fn claim_of(
 /// Reads the subscriber's position. An unreachable subscriber is a temporary failure.
 pub(crate) async fn resume_point(
     source: &dyn ResumeSource,
-    config: &Config,
+    config: &ProducerConfig,
 ) -> Result<ResumePoint, ProducerFailure> {
     source.read(config.kafka.lane).await.map_err(|mut stop| {
         stop.message = format!(
@@ -130,8 +131,8 @@ pub(crate) async fn resume_point(
 }
 
 /// The stop for a lane without a record of ours.
-fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
-    let Kafka { topic, lane, .. } = &config.kafka;
+fn without_record(config: &ProducerConfig, offsets: &Range<i64>) -> Stop {
+    let TopicConfig { topic, lane, .. } = &config.kafka;
     let empty = format!("lane {lane} of topic \"{topic}\" is empty");
     let (kind, message) = match offsets {
         Range { end: 0, .. } => (StopKind::NotSetUp, empty),
@@ -160,12 +161,12 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
 }
 
 /// The stop for a lane that serves another stream, if its records' key names one.
-fn foreign_stream(key: Option<&str>, config: &Config) -> Option<Stop> {
+fn foreign_stream(key: Option<&str>, config: &ProducerConfig) -> Option<Stop> {
     let (stream, _) = key?.rsplit_once('/')?;
     if stream == config.stream {
         return None;
     }
-    let Kafka { topic, lane, .. } = &config.kafka;
+    let TopicConfig { topic, lane, .. } = &config.kafka;
     let message = format!("lane {lane} of topic \"{topic}\" belongs to stream \"{stream}\"");
     Some(
         Stop::new(StopKind::TopicMismatch, message)

@@ -9,14 +9,14 @@
 use std::time::Duration;
 
 use walbraid_kafka::client::read_headers;
+use walbraid_schemas::envelope::headers;
 use walbraid_schemas::error::Remedy;
 use walbraid_schemas::{Body, Notice, Stop, StopKind};
-use walbraid_schemas::envelope::headers;
 
-use crate::config::Kafka;
 use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
 use crate::log::record::{self, WriterConfig};
+use walbraid_kafka::topic::TopicConfig;
 
 /// How long the attempt may take.
 pub(crate) const TIME: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ pub(crate) async fn write(
 }
 
 /// Reads the remedy of `notice`, which is the record at `offset`.
-pub async fn read_remedy(kafka: &Kafka, offset: i64, notice: Notice) -> Result<Remedy, Stop> {
+pub async fn read_remedy(kafka: &TopicConfig, offset: i64, notice: Notice) -> Result<Remedy, Stop> {
     let reader = LaneReader::new(kafka)?;
     let range = [(kafka.lane, offset..offset + 1)];
     let read = reader.read_records(range.into(), notice, |notice, record| {

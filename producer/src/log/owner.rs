@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use walbraid_schemas::{Body, Envelope, Incarnation};
 use walbraid_schemas::envelope::headers;
+use walbraid_schemas::{Body, Envelope, Incarnation};
 
 /// What a sample of records shows about one incarnation.
 #[derive(Debug)]

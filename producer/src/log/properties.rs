@@ -24,8 +24,9 @@ use walbraid_kafka::client::{self, LastError, Probe};
 use walbraid_kafka::error::classify_call;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::config::{Kafka, Limits};
+use crate::config::Limits;
 use crate::log::flight::BatchLimit;
+use walbraid_kafka::topic::TopicConfig;
 
 /// What librdkafka keeps for a record beside its payload: the message, its headers, its key.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 1_024;
@@ -177,7 +178,7 @@ const PRODUCER_ONLY: &[&str] = &[
 
 /// A property that the user set and that would break a guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub(crate) struct Refusal {
     /// The property, spelt as the user did.
     pub property: String,
     /// What is wrong with it, as a lower-case message.
@@ -227,7 +228,7 @@ fn refusal(name: &str, value: &str) -> Option<Refusal> {
 
 /// Configuration of the client that writes batches, and thus records, of at most `batch_bytes_max`.
 pub(crate) fn producer(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     limits: &Limits,
     batch_bytes_max: usize,
 ) -> Result<ClientConfig, Stop> {
@@ -291,7 +292,7 @@ pub(crate) fn batch_limit(config: &ClientConfig) -> BatchLimit {
 }
 
 /// Configuration of a client that reads the lane by offset; it joins no group.
-pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
+pub(crate) fn reader(kafka: &TopicConfig) -> Result<ClientConfig, Stop> {
     let mut config = base(kafka, CONSUMER_ONLY)?;
     for name in PRODUCER_ONLY {
         config.remove(name);
@@ -315,17 +316,17 @@ pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
 }
 
 /// Configuration of a client that asks about the cluster and its topics.
-pub(crate) fn admin(kafka: &Kafka) -> Result<ClientConfig, Stop> {
+pub(crate) fn admin(kafka: &TopicConfig) -> Result<ClientConfig, Stop> {
     base(kafka, CONSUMER_ONLY)
 }
 
 /// A client with the [`reader`] configuration.
-pub(crate) fn probe(kafka: &Kafka) -> Result<Arc<Probe>, Stop> {
+pub(crate) fn probe(kafka: &TopicConfig) -> Result<Arc<Probe>, Stop> {
     client::create(&reader(kafka)?, LastError::default())
         .map_err(|error| classify_call(&error, Some(&kafka.topic)).stop)
 }
 
-fn base(kafka: &Kafka, without: &[&str]) -> Result<ClientConfig, Stop> {
+fn base(kafka: &TopicConfig, without: &[&str]) -> Result<ClientConfig, Stop> {
     if let Some(refusal) = refusals(&kafka.properties).into_iter().next() {
         return Err(Stop::new(StopKind::Usage, refusal.message).detail(refusal.reason));
     }
@@ -351,15 +352,16 @@ mod tests {
     #[test]
     fn the_default_codec_yields_to_either_name_of_the_property() {
         let codec = |name: &str, value: &str| {
-            let kafka = Kafka {
+            let kafka = TopicConfig {
                 properties: BTreeMap::from([(name.to_owned(), value.to_owned())]),
                 topic: "t".to_owned(),
                 lane: 0,
                 partitions: 1,
                 replication_factor: 1,
                 retention_ms: -1,
+                ..Default::default()
             };
-            let config = producer(&kafka, &Limits::default(), 100_000).unwrap();
+            let config = producer(&kafka, &crate::config::sample::build_limits(), 100_000).unwrap();
             config.get("compression.codec").map(str::to_owned)
         };
         assert_eq!(codec("linger.ms", "5").as_deref(), Some("lz4"));
@@ -398,7 +400,7 @@ mod tests {
 
     #[test]
     fn the_forced_values_win_and_aliases_do_not_fight() {
-        let kafka = Kafka {
+        let kafka = TopicConfig {
             properties: BTreeMap::from([
                 ("bootstrap.servers".to_owned(), "127.0.0.1:1".to_owned()),
                 ("request.required.acks".to_owned(), "-1".to_owned()),
@@ -409,8 +411,9 @@ mod tests {
             partitions: 1,
             replication_factor: 1,
             retention_ms: -1,
+            ..Default::default()
         };
-        let config = producer(&kafka, &Limits::default(), 900_000).unwrap();
+        let config = producer(&kafka, &crate::config::sample::build_limits(), 900_000).unwrap();
         let expected = [
             ("acks", Some("all")),
             ("request.required.acks", None),
@@ -428,15 +431,19 @@ mod tests {
     #[test]
     fn every_property_that_is_set_is_in_the_documentation() {
         let text = include_str!("../../../docs/reference/configuration.md");
-        let kafka = Kafka {
+        let kafka = TopicConfig {
             properties: BTreeMap::new(),
             topic: "t".to_owned(),
             lane: 0,
             partitions: 1,
             replication_factor: 1,
             retention_ms: -1,
+            ..Default::default()
         };
-        for config in [producer(&kafka, &Limits::default(), 1), admin(&kafka)] {
+        for config in [
+            producer(&kafka, &crate::config::sample::build_limits(), 1),
+            admin(&kafka),
+        ] {
             for name in config.unwrap().config_map().keys() {
                 assert!(text.contains(&format!("`{name}`")), "{name}");
             }

@@ -283,8 +283,9 @@ mod tests {
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
     use super::*;
-    use crate::config::{Kafka, Limits};
+
     use crate::log::properties;
+    use walbraid_kafka::topic::TopicConfig;
 
     const RECORDS: u64 = 200;
 
@@ -302,7 +303,7 @@ mod tests {
         let cluster = MockCluster::new(1).unwrap();
         cluster.create_topic("t", 1, 1).unwrap();
         cluster.request_errors(request, errors);
-        let kafka = Kafka {
+        let kafka = TopicConfig {
             properties: BTreeMap::from([(
                 "bootstrap.servers".to_owned(),
                 cluster.bootstrap_servers(),
@@ -312,8 +313,10 @@ mod tests {
             partitions: 1,
             replication_factor: 1,
             retention_ms: -1,
+            ..Default::default()
         };
-        let config = properties::producer(&kafka, &Limits::default(), 100_000).unwrap();
+        let config =
+            properties::producer(&kafka, &crate::config::sample::build_limits(), 100_000).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build()

@@ -19,15 +19,15 @@ use rdkafka::message::{BorrowedMessage, Message};
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::{RangeReader, watermarks};
+use walbraid_schemas::avro::frame;
 use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope};
-use walbraid_schemas::avro::frame;
 
-use crate::config::Kafka;
 use crate::error::{self, ProducerFailure};
 use crate::log::owner::RecordSample;
 use crate::log::properties;
 use crate::log::publish::CLOSE_TIMEOUT;
+use walbraid_kafka::topic::TopicConfig;
 
 /// Without a record for so long, the read of a producer has failed.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -125,12 +125,12 @@ impl LaneEnd {
 }
 
 /// Looks at the end of the lane, for as long as a producer would.
-pub async fn inspect(kafka: &Kafka) -> Result<LaneEnd, Stop> {
+pub async fn inspect(kafka: &TopicConfig) -> Result<LaneEnd, Stop> {
     inspect_within(kafka, READ_TIMEOUT).await
 }
 
 /// Looks at the end of the lane; Kafka has so long for each answer.
-pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd, Stop> {
+pub async fn inspect_within(kafka: &TopicConfig, patience: Duration) -> Result<LaneEnd, Stop> {
     let mut reader = LaneReader::new(kafka)?;
     reader.patience = patience;
     let end = reader.end().await;
@@ -139,7 +139,7 @@ pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd
 }
 
 impl LaneReader {
-    pub(crate) fn new(kafka: &Kafka) -> Result<LaneReader, ProducerFailure> {
+    pub(crate) fn new(kafka: &TopicConfig) -> Result<LaneReader, ProducerFailure> {
         Ok(LaneReader {
             consumer: properties::probe(kafka)?.into(),
             topic: kafka.topic.clone(),
@@ -402,13 +402,14 @@ mod tests {
         cluster.create_topic("t", 1, 1).unwrap();
         cluster.partition_leader("t", 0, None).unwrap();
         let servers = ("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
-        let mut kafka = Kafka {
+        let mut kafka = TopicConfig {
             properties: BTreeMap::from([servers]),
             topic: "t".to_owned(),
             lane: 0,
             partitions: 1,
             replication_factor: 1,
             retention_ms: -1,
+            ..Default::default()
         };
         let patience = Duration::from_secs(2);
         let stop = inspect_within(&kafka, patience).await.unwrap_err();

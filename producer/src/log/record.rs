@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::{Header, OwnedHeaders};
-use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
-use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Stop, StopKind};
-use walbraid_schemas::envelope::{self, headers};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
+use walbraid_schemas::envelope::{self, headers};
+use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Stop, StopKind};
 
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::{self, ProducerFailure};
 use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord};
 use crate::metrics::RetryCause;
@@ -31,16 +31,16 @@ pub(crate) struct WriterConfig {
     pub stream: String,
     pub topic: String,
     pub identity: StreamIdentity,
-    pub envelope_schema_id: i32,
+    pub(crate) envelope_schema_id: i32,
     pub memory_bytes: usize,
     pub heartbeat_interval_ms: u64,
     pub heartbeat_idle_interval_ms: u64,
     pub retention_ms: Option<i64>,
-    pub stall_warning: Duration,
+    pub(crate) stall_warning: Duration,
     /// `None` for a single lane, which is written in envelope version 1.
     pub layout: Option<Layout>,
     /// The encoded claim, which later records repeat.
-    pub claim_datum: Option<Vec<u8>>,
+    pub(crate) claim_datum: Option<Vec<u8>>,
 }
 
 /// A record and its lane.
@@ -49,7 +49,7 @@ pub(crate) struct AddressedRecord {
     pub envelope: Envelope,
     pub info: Option<LaneInfo>,
     /// Set for a heartbeat with an inventory delta: the id of the schema of envelope version 3.
-    pub delta_schema_id: Option<i32>,
+    pub(crate) delta_schema_id: Option<i32>,
 }
 
 /// A lane that has been claimed.
@@ -66,7 +66,7 @@ pub(crate) struct OpenedLane {
 
 impl WriterConfig {
     pub(crate) fn new(
-        config: &Config,
+        config: &ProducerConfig,
         identity: StreamIdentity,
         envelope_schema_id: i32,
     ) -> WriterConfig {

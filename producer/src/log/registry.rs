@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
+use walbraid_kafka::registry::RegistryClient;
+use walbraid_schemas::avro::{fingerprint, names};
+use walbraid_schemas::envelope::{self, schema_copy};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef};
-use walbraid_schemas::envelope::{self, schema_copy};
-use walbraid_schemas::avro::{fingerprint, names};
 
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::ProducerFailure;
 use crate::metrics::RetryCause;
 
@@ -61,9 +61,9 @@ struct ReusedSchema {
 
 impl SchemaRegistry {
     /// Creates a client without connecting.
-    pub(crate) fn new(config: &Config, options: &RegistryOptions) -> Result<Self, Stop> {
+    pub(crate) fn new(config: &ProducerConfig) -> Result<Self, Stop> {
         Ok(Self {
-            client: RegistryClient::open_optional(&config.registry, options, &config.kafka.topic)?,
+            client: RegistryClient::open_optional(&config.kafka.registry, &config.kafka.topic)?,
             state: Mutex::default(),
         })
     }

@@ -9,11 +9,11 @@ use walbraid_schemas::chain::{Tail, TailStep};
 use walbraid_schemas::envelope::lanes::{LANES_MAX, Layout, Rules};
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind};
 
-use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::claim_copy::ClaimCopy;
 use crate::log::reader::{LaneEnd, LaneReader, LaneWindow, READ_TIMEOUT, SkimmedRecord};
 use crate::log::tail::{WINDOW_GROWTH, WINDOW_RECORDS};
+use walbraid_kafka::topic::TopicConfig;
 
 /// Windows stop growing at this many records in total.
 const RECORDS_MAX: i64 = 50_000;
@@ -209,17 +209,17 @@ impl PartitionSurvey {
 }
 
 /// The end of every lane in use. Kafka has `patience` for each response.
-pub async fn inspect_all(kafka: &Kafka, patience: Duration) -> Result<Vec<LaneEnd>, Stop> {
+pub async fn inspect_all(kafka: &TopicConfig, patience: Duration) -> Result<Vec<LaneEnd>, Stop> {
     Ok(glance(kafka, patience).await?.1)
 }
 
 /// The layout in force. `None` for a stream with one lane.
-pub async fn layout(kafka: &Kafka) -> Result<Option<Layout>, Stop> {
+pub async fn layout(kafka: &TopicConfig) -> Result<Option<Layout>, Stop> {
     Ok(glance(kafka, READ_TIMEOUT).await?.0)
 }
 
 async fn glance(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     patience: Duration,
 ) -> Result<(Option<Layout>, Vec<LaneEnd>), ProducerFailure> {
     let reader = LaneReader::new(kafka)?.for_lane(0, None).within(patience);

@@ -58,7 +58,7 @@ pub(crate) struct TailScan {
     replaced_at: Option<i64>,
     claim_in_window: bool,
     /// The highest claim number of any record.
-    pub highest_claim: i64,
+    pub(crate) highest_claim: i64,
     /// The timeline of the record at the confirmed LSN.
     found_on: Option<u32>,
     /// The end of the newest link on each timeline.

@@ -20,13 +20,14 @@ use walbraid_kafka::topic::{
     TopicResponse, TopicSpec, await_propagation, delete, fetch_layout, find_twice,
     normalize_refusal,
 };
-use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::error::SET_UP_OR_RESYNC;
+use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::config::{Kafka, Limits};
+use crate::config::Limits;
 use crate::error::{self, ProducerFailure, TopicOperation};
 use crate::log::properties::{self, BATCH_BYTES_MAX, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
+use walbraid_kafka::topic::TopicConfig;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const SEEN_PAUSE: Duration = Duration::from_millis(50);
@@ -56,24 +57,24 @@ pub struct Topic {
     /// `retention.bytes`, if it may be seen.
     pub retention_bytes: Option<i64>,
     /// `max.message.bytes`, if it may be seen. A smaller `segment.bytes` lowers it.
-    pub max_message_bytes: Option<usize>,
+    pub(crate) max_message_bytes: Option<usize>,
     /// `min.insync.replicas`, if it may be seen.
     pub min_insync_replicas: Option<i32>,
 }
 
 /// Looks at the topic of a stream that is set up; none if it is said twice that it does not exist:
 /// a broker that has just started may not know its topics yet.
-pub async fn find(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
+pub async fn find(kafka: &TopicConfig) -> Result<Option<Topic>, Stop> {
     find_twice(|| inspect(kafka)).await
 }
 
 /// Looks at a topic that may not have been made yet; none if it does not exist.
-pub async fn inspect(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
+pub async fn inspect(kafka: &TopicConfig) -> Result<Option<Topic>, Stop> {
     Ok(look(kafka).await?)
 }
 
 /// As [`inspect`], telling transient failures apart.
-pub(crate) async fn look(kafka: &Kafka) -> Result<Option<Topic>, ProducerFailure> {
+pub(crate) async fn look(kafka: &TopicConfig) -> Result<Option<Topic>, ProducerFailure> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
     let Some(mut topic) = metadata(&admin, kafka).await? else {
         return Ok(None);
@@ -142,7 +143,7 @@ pub(super) fn may_batch_more(partitions: i32, limits: &Limits) -> bool {
     partitions == 1 && limits.record_bytes_max.is_none()
 }
 
-fn other_partitions(topic: &Topic, kafka: &Kafka) -> Stop {
+fn other_partitions(topic: &Topic, kafka: &TopicConfig) -> Stop {
     let message = format!(
         "topic \"{}\" has {} partitions, {} are configured",
         kafka.topic, topic.partitions, kafka.partitions
@@ -153,7 +154,7 @@ fn other_partitions(topic: &Topic, kafka: &Kafka) -> Stop {
 }
 
 /// What makes the topic useless as the log of a stream that is not set up yet.
-pub fn unfit_for_new(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<Stop> {
+pub fn unfit_for_new(topic: Option<&Topic>, kafka: &TopicConfig, limits: &Limits) -> Option<Stop> {
     match topic {
         Some(topic) if topic.partitions > kafka.partitions => Some(other_partitions(topic, kafka)),
         _ => unfit(topic, kafka, limits),
@@ -161,8 +162,12 @@ pub fn unfit_for_new(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> O
 }
 
 /// Like [`unfit`], for a stream that will add the partitions that the topic lacks.
-pub(crate) fn unfit_to_grow(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<Stop> {
-    let one_lane = Kafka {
+pub(crate) fn unfit_to_grow(
+    topic: Option<&Topic>,
+    kafka: &TopicConfig,
+    limits: &Limits,
+) -> Option<Stop> {
+    let one_lane = TopicConfig {
         partitions: 1,
         ..kafka.clone()
     };
@@ -170,7 +175,7 @@ pub(crate) fn unfit_to_grow(topic: Option<&Topic>, kafka: &Kafka, limits: &Limit
 }
 
 /// What makes the topic useless as a log.
-pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<Stop> {
+pub fn unfit(topic: Option<&Topic>, kafka: &TopicConfig, limits: &Limits) -> Option<Stop> {
     let name = &kafka.topic;
     let Some(topic) = topic else {
         return Some(
@@ -217,14 +222,9 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
     )
 }
 
-/// Makes the topic. Returns false if it was there already: whether it can serve is for [`unfit`] to
-/// say.
-pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
-    create_with_limits(kafka, &Limits::default()).await
-}
-
-/// Like [`create`]. With a configured record size, the topic keeps the brokers' size limit.
-pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, Stop> {
+/// Creates the topic, or returns false if it exists; [`unfit`] says whether that one can serve.
+/// With a configured record size, the topic keeps the brokers' size limit.
+pub async fn create(kafka: &TopicConfig, limits: &Limits) -> Result<bool, Stop> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
     if metadata(&admin, kafka).await?.is_some() {
         return Ok(false);
@@ -242,7 +242,7 @@ pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, 
 }
 
 /// The partitions and settings of a new main topic.
-pub fn specify_main_topic(kafka: &Kafka, limits: &Limits) -> TopicSpec {
+pub fn specify_main_topic(kafka: &TopicConfig, limits: &Limits) -> TopicSpec {
     let message_bytes = may_batch_more(kafka.partitions, limits).then_some(MESSAGE_BYTES);
     TopicSpec::for_main(
         kafka.partitions,
@@ -256,7 +256,7 @@ pub fn specify_main_topic(kafka: &Kafka, limits: &Limits) -> TopicSpec {
 /// topic. A failed request ends the wait. Later requests report a broker that still disagrees.
 async fn await_partitions(
     admin: &Arc<TopicAdmin>,
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     is_wanted: impl Fn(Option<i32>) -> bool,
 ) -> Result<(), ProducerFailure> {
     let response = await_propagation(
@@ -271,7 +271,7 @@ async fn await_partitions(
 }
 
 /// Raises the topic's partitions to the configured number, and waits until they are listed.
-pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), ProducerFailure> {
+pub(crate) async fn add_partitions(kafka: &TopicConfig) -> Result<(), ProducerFailure> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
     let wanted = NewPartitions::new(&kafka.topic, kafka.partitions.unsigned_abs() as usize);
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
@@ -294,7 +294,7 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), ProducerFailure>
 }
 
 /// Removes the topic with all it holds. True if there was one.
-pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
+pub async fn drop(kafka: &TopicConfig) -> Result<bool, Stop> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
     let response = delete(&admin.client, &kafka.topic, REQUEST_TIMEOUT).await;
     match response.map_err(|error| error::kafka_call(&error, &kafka.topic))? {
@@ -312,7 +312,7 @@ pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
 }
 
 /// Checks the topic before a producer runs.
-pub fn check(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
+pub fn check(topic: Option<&Topic>, kafka: &TopicConfig, limits: &Limits) -> Vec<Finding> {
     let mut findings = vec![CheckId::Topic.report(unfit_to_grow(topic, kafka, limits))];
     let Some(topic) = topic else {
         return findings;
@@ -379,7 +379,7 @@ pub fn check(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Findi
 
 async fn metadata(
     admin: &Arc<TopicAdmin>,
-    kafka: &Kafka,
+    kafka: &TopicConfig,
 ) -> Result<Option<Topic>, ProducerFailure> {
     let asked = Arc::clone(admin);
     let name = kafka.topic.clone();
@@ -421,7 +421,7 @@ pub(super) struct TopicAdmin {
 }
 
 impl TopicAdmin {
-    pub(super) fn new(kafka: &Kafka) -> Result<TopicAdmin, ProducerFailure> {
+    pub(super) fn new(kafka: &TopicConfig) -> Result<TopicAdmin, ProducerFailure> {
         let client: Arc<AdminClient<_>> =
             client::create(&properties::admin(kafka)?, DefaultClientContext)
                 .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
@@ -462,7 +462,7 @@ mod tests {
             });
             let limits = Limits {
                 record_bytes_max: configured,
-                ..Limits::default()
+                ..crate::config::sample::build_limits()
             };
             let sizes = (
                 topic.record_bytes_max(&limits),

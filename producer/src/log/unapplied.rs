@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Stop};
 
-use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::reader::{Found, LaneReader};
+use walbraid_kafka::topic::TopicConfig;
 
 /// The lengths of the tails that are read, until one reaches the position.
 const TAIL_RECORDS: [i64; 3] = [8, 256, 8_192];
@@ -14,7 +14,7 @@ const TAIL_RECORDS: [i64; 3] = [8, 256, 8_192];
 /// Whether a lane has nothing but logical messages after `applied`. It is false if the newest
 /// records do not show that. Kafka has `patience` for each response.
 pub async fn has_only_messages_after(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     (incarnation, lane): (Incarnation, u32),
     applied: Lsn,
     patience: Duration,
@@ -25,7 +25,7 @@ pub async fn has_only_messages_after(
 
 /// Like [`has_only_messages_after`], for a reader that needs the logical messages too.
 pub async fn has_nothing_after(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     incarnation: Incarnation,
     lane: u32,
     applied: Lsn,
@@ -36,7 +36,7 @@ pub async fn has_nothing_after(
 }
 
 async fn summarize_tail(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     incarnation: Incarnation,
     lane: u32,
     applied: Lsn,

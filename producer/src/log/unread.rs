@@ -10,10 +10,10 @@ use std::time::{Duration, SystemTime};
 use rdkafka::message::{BorrowedMessage, Message};
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop};
 
-use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::backlog::request_offsets;
 use crate::log::reader::{Found, LaneEnd, LaneReader};
+use walbraid_kafka::topic::TopicConfig;
 
 /// The lengths of the ranges that are read, until one has a part or a heartbeat.
 const PROBE_RECORDS: [i64; 4] = [1, 16, 256, 65_536];
@@ -42,7 +42,7 @@ pub enum ReaderPosition {
 
 /// The records of a lane that a reader needs.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct UnreadRecords {
+pub(crate) struct UnreadRecords {
     /// From the first one to the lane's end.
     pub offsets: Range<i64>,
     /// The age of the first one, by the timestamp on which Kafka bases its retention.
@@ -81,7 +81,7 @@ impl ChainRecord {
 
 /// The committed offsets of a consumer group, by lane. `None` if Kafka does not tell them.
 pub async fn read_group_offsets(
-    kafka: &Kafka,
+    kafka: &TopicConfig,
     group: &str,
     lanes: u32,
 ) -> Option<BTreeMap<u32, i64>> {
@@ -95,7 +95,7 @@ pub struct LaneSampler {
 
 impl LaneSampler {
     /// Kafka has `patience` for each response.
-    pub fn open(kafka: &Kafka, patience: Duration) -> Result<Self, Stop> {
+    pub fn open(kafka: &TopicConfig, patience: Duration) -> Result<Self, Stop> {
         let reader = LaneReader::new(kafka)?.within(patience);
         Ok(Self { reader })
     }

@@ -19,7 +19,7 @@ pub(crate) struct WalSample {
     pub lsn: Lsn,
     /// By the publisher's clock, in seconds since 1970.
     pub time_s: i64,
-    pub taken_at: Instant,
+    pub(crate) taken_at: Instant,
 }
 
 /// The samples that the producer has not passed, the oldest first.

@@ -27,9 +27,9 @@ struct WrittenLink {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct LinkLatency {
     /// Since its commit on the publisher, where that is known.
-    pub since_commit: Option<Duration>,
+    pub(crate) since_commit: Option<Duration>,
     /// Since its last record was handed to the client.
-    pub since_written: Duration,
+    pub(crate) since_written: Duration,
 }
 
 impl LatencyTracker {

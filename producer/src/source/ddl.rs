@@ -12,11 +12,11 @@ pub(crate) mod signature;
 use sha2::{Digest, Sha256};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
+use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::inventory::TableTrail;
-use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::{Error, Sql, SqlState};
 
 use self::signature::SigningKey;

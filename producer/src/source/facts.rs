@@ -12,14 +12,14 @@
 use tokio_postgres::Client;
 use walbraid_decode::Streaming;
 use walbraid_schemas::error::finding::Finding;
-use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 
 use crate::{config, error};
 
 /// Session settings of the walsender.
-pub const PINNED_SETTINGS: &[(&str, &str)] = &[
+pub(crate) const PINNED_SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO"),
     ("IntervalStyle", "postgres"),
@@ -48,9 +48,9 @@ pub(crate) const VERSION_MIN: i32 = 14;
 
 /// Settings and facts of the publisher that decide how its slot is read.
 #[derive(Debug, Clone)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// `server_version_num`.
-    pub version_number: i32,
+    pub(crate) version_number: i32,
     /// The database that was connected to.
     pub database: String,
     /// `wal_level`.
@@ -58,9 +58,9 @@ pub struct Facts {
     /// `server_encoding`.
     pub encoding: String,
     /// `wal_sender_timeout`; 0 is none, in which case a session that reads a slot gets one of ours.
-    pub wal_sender_timeout_ms: u64,
+    pub(crate) wal_sender_timeout_ms: u64,
     /// `logical_decoding_work_mem` is what PostgreSQL comes with; nobody has set it.
-    pub decoding_memory_is_default: bool,
+    pub(crate) decoding_memory_is_default: bool,
     /// The role that connected.
     pub role: String,
     /// Whether the role may read slots.
@@ -68,13 +68,13 @@ pub struct Facts {
     /// Slots in use and allowed.
     pub slots: (i64, i64),
     /// Walsenders in use and allowed.
-    pub walsenders: (i64, i64),
+    pub(crate) walsenders: (i64, i64),
     /// `max_slot_wal_keep_size` in MB; -1 is no limit.
-    pub slot_wal_keep_mb: i64,
+    pub(crate) slot_wal_keep_mb: i64,
     /// `idle_replication_slot_timeout`; 0 is none, or not known to the server.
-    pub idle_slot_timeout: i64,
+    pub(crate) idle_slot_timeout: i64,
     /// It is a stand-by, or about to be promoted.
-    pub in_recovery: bool,
+    pub(crate) in_recovery: bool,
     /// `synchronous_standby_names`.
     pub synchronous: String,
 }
@@ -182,7 +182,7 @@ pub(crate) const AWAITED: [&str; 3] = [
 
 /// Says that this is not the server that holds the stream's slot. During a failover the address may
 /// lead there before the stand-by is promoted, so that a producer waits.
-pub fn stand_by() -> Stop {
+pub(crate) fn stand_by() -> Stop {
     Stop::new(StopKind::ServerUnreachable, "publisher is a standby")
         .detail("The server is in recovery. \"publisher.url\" must lead to the primary.")
         .hint(
@@ -218,7 +218,7 @@ pub fn require_usable(facts: &Facts, settings: &config::Publisher) -> Result<(),
 }
 
 /// What is asked of pgoutput that this publisher is too old for.
-pub fn too_old(facts: &Facts, asked: &config::Publisher) -> Option<Stop> {
+pub(crate) fn too_old(facts: &Facts, asked: &config::Publisher) -> Option<Stop> {
     let major = facts.major();
     let refuse = |key: &str, needs: i32, hint: &str| {
         let message = format!("publisher is PostgreSQL {major}, too old for {key}");

@@ -39,7 +39,10 @@ pub async fn enable_failover(sql: &Sql, publisher: &Publisher) -> Result<bool, E
 }
 
 /// Warnings about anything that would keep the stream from surviving a failover now.
-pub async fn failover_findings(sql: &Sql, publisher: &Publisher) -> Result<Vec<Finding>, Error> {
+pub(crate) async fn failover_findings(
+    sql: &Sql,
+    publisher: &Publisher,
+) -> Result<Vec<Finding>, Error> {
     let protection = FailoverProtection::assess(sql, publisher, false).await?;
     Ok(Vec::from_iter(protection.list_warnings().cloned()))
 }

@@ -5,8 +5,8 @@
 //! it decodes, so that what is mended now may still be wrong there.
 
 use tokio_postgres::Client;
-use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::error::Remedy;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, fetch_listing};
 
@@ -22,7 +22,7 @@ pub struct Publication {
     /// Its name.
     pub name: String,
     /// Whether it holds tables by rule (all tables, or all of a schema), so that none now is fine.
-    pub by_rule: bool,
+    pub(crate) by_rule: bool,
     /// The tables that were added to it by name.
     pub tables: i64,
 }
@@ -104,7 +104,11 @@ pub(crate) fn misses_one(names: &[String], stop: &Stop) -> bool {
 
 /// Whether a claim ended with such a stop.
 pub(crate) fn is_missed(names: &[String], failure: &ProducerFailure) -> bool {
-    let missed = |stop: &Stop| stop.kind == StopKind::Publication && stop.facts.remedy == Remedy::Other && misses_one(names, stop);
+    let missed = |stop: &Stop| {
+        stop.kind == StopKind::Publication
+            && stop.facts.remedy == Remedy::Other
+            && misses_one(names, stop)
+    };
     matches!(failure, ProducerFailure::Definite(stop) if missed(stop))
 }
 

@@ -63,7 +63,7 @@ pub struct Slot {
     /// Whether it decodes two-phase commits at PREPARE.
     pub two_phase: Option<bool>,
     /// From where on it does, as servers from 18 on say.
-    pub two_phase_at: Option<Lsn>,
+    pub(crate) two_phase_at: Option<Lsn>,
     /// Whether stand-bys keep it, from 17 on.
     pub failover: Option<bool>,
     /// Whether it goes with its session.
@@ -80,7 +80,7 @@ pub struct Holder {
     /// Its address, if we may see it.
     pub address: Option<String>,
     /// When it last replied, in the server's own text, if we may see it.
-    pub reply_time: Option<String>,
+    pub(crate) reply_time: Option<String>,
 }
 
 /// The key of the advisory lock with which a producer reserves slot `s` between its SQL calls.
@@ -431,7 +431,7 @@ async fn not_created(publisher: &Publisher, error: Error) -> Stop {
 }
 
 /// The stop for a publisher that has no room for one more slot.
-pub fn no_room(facts: &Facts) -> Option<Stop> {
+pub(crate) fn no_room(facts: &Facts) -> Option<Stop> {
     let (used, allowed) = facts.slots;
     (used >= allowed).then(|| {
         let message = format!("publisher has no free slot (max_replication_slots = {allowed})");

@@ -24,7 +24,7 @@ use super::feedback::FeedbackSender;
 use super::message;
 use super::standby_server::{self, timeline_guard::TimelineGuard};
 use super::walsender::WalsenderConnection;
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::ProducerFailure;
 use crate::metrics::{ProducerMetrics, RetryCause};
 
@@ -36,7 +36,7 @@ const BACKPRESSURE_PAUSE: Duration = Duration::from_secs(10);
 
 /// The settings and handles that a claim's walsenders and batches share.
 pub(crate) struct ReaderContext {
-    pub config: Config,
+    pub config: ProducerConfig,
     pub facts: Facts,
     pub options: ReplicationOptions,
     /// The server that holds the slot.

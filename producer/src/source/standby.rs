@@ -8,7 +8,7 @@ use std::time::Duration;
 use walbraid_schemas::Stop;
 use walbraid_wire::Error;
 
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::ProducerFailure;
 use crate::metrics::{ProducerMetrics, ProducerState};
 use crate::source::{connect, slot};
@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns when the slot is free. Fails with `in_use` if a different program holds it.
 pub(crate) async fn until_free(
-    config: &Config,
+    config: &ProducerConfig,
     metrics: &ProducerMetrics,
     in_use: Stop,
 ) -> Result<(), ProducerFailure> {

@@ -11,8 +11,8 @@ pub(crate) mod timeline_guard;
 
 use std::ops::Deref;
 
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{ConnectOptions, Connection, Error, STANDBY_SERVER, ServerRole, Sql};
 
 pub use self::findings::{SERVER_SUBJECT, find_leftover_slot, standby_findings};

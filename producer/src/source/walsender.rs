@@ -5,7 +5,7 @@ use std::time::Duration;
 use walbraid_wire::replication::{ReplicationOptions, ReplicationReceiver, Streaming};
 use walbraid_wire::{Connection, Error};
 
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::source::decoding_memory::write_block_size;
 use crate::source::facts::Facts;
 use crate::source::feedback::{FeedbackSender, FeedbackTask};
@@ -29,7 +29,7 @@ pub(crate) struct WalsenderConnection {
 impl WalsenderConnection {
     pub(crate) async fn start(
         mut connection: Connection,
-        (config, facts): (&Config, &Facts),
+        (config, facts): (&ProducerConfig, &Facts),
         options: &ReplicationOptions,
         backlog_bytes: u64,
         feedback: FeedbackSender,

@@ -34,8 +34,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
 use walbraid_schemas::Lsn;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::envelope::sequences::SequenceBatch;
+use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
@@ -73,7 +73,7 @@ pub(crate) struct LoopConfig {
     /// End the claim once everything in the log up to here is confirmed.
     pub until: Option<Lsn>,
     /// No source of this claim may stream transactions.
-    pub forbids_streaming: bool,
+    pub(crate) forbids_streaming: bool,
     /// Leave out what the publisher received from elsewhere (where the server cannot).
     pub local_origin_only: bool,
     /// Poll the sequences, and write their values.
@@ -81,7 +81,7 @@ pub(crate) struct LoopConfig {
     /// Register each table's facts with its schema.
     pub serves_export: bool,
     /// Signals that an export has asked for an inventory.
-    pub inventory_request: Arc<Notify>,
+    pub(crate) inventory_request: Arc<Notify>,
     /// Silence after which the connection counts as lost.
     pub silence: Duration,
     /// Longest pause between two requests to the registry.
@@ -103,7 +103,7 @@ pub(crate) enum ClaimEnd {
 
 /// What the loop begins with.
 pub(crate) struct ReplicationLoopStart<'a> {
-    pub loop_config: LoopConfig,
+    pub(crate) loop_config: LoopConfig,
     pub publisher: &'a Publisher,
     pub server: ServerInstance,
     pub assembler: Assembler,

@@ -339,7 +339,7 @@ mod tests {
     #[tokio::test]
     async fn what_is_kept_takes_no_more_memory_than_is_counted() {
         for size_bytes in [100, 40_000] {
-            let mut spools = SpoolSet::new(&Limits::default());
+            let mut spools = SpoolSet::new(&crate::config::sample::build_limits());
             while spools.memory_bytes < 4 << 20 {
                 keep(&mut spools, size_bytes).await.unwrap();
             }
@@ -356,7 +356,7 @@ mod tests {
         let file = full.read(true).write(true).open("/dev/full").unwrap();
         let limits = Limits {
             transaction_memory_bytes: 1_000,
-            ..Limits::default()
+            ..crate::config::sample::build_limits()
         };
         let mut spools = SpoolSet::new(&limits);
         let spool = TransactionSpool {

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use walbraid_schemas::table_sync::{CopyFailure, FailureKind};
-use walbraid_schemas::error::stored_text::COPY_STOPPED;
-use walbraid_schemas::{Column, Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::table_sync::{CopyFailure, FailureKind};
+use walbraid_schemas::{Column, Stop, StopKind};
 use walbraid_wire::{STANDBY_SERVER, ServerRole, SqlState};
 
 use crate::error::ProducerFailure;
+
+const COPY_STOPPED: &str = "The copy is stopped until the producer is restarted.";
 
 /// Why an attempt to copy a table failed.
 #[derive(Clone, Debug)]

@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use walbraid_schemas::table_sync::{CopyFailure, FailureKind};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::table_sync::{CopyFailure, FailureKind};
 use walbraid_wire::replication::{SlotOptions, Snapshot};
 use walbraid_wire::{ConnectOptions, Connection, Error, Sql, SqlState, Startup};
 

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use tokio_postgres::Row;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::table_sync::FailureKind;
-use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::table_sync::FailureKind;
+use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table};
 use walbraid_wire::Sql;
 
 use super::copy_error::CopyError;
@@ -83,10 +83,10 @@ pub(super) struct TableReadPlan {
     /// The attribute number of each column in `definition`.
     pub attributes: Vec<i16>,
     /// The types in `definition` that are enums.
-    pub enum_types: Vec<String>,
+    pub(crate) enum_types: Vec<String>,
     pub filter: Option<String>,
     pub is_partitioned: bool,
-    pub has_generated: bool,
+    pub(crate) has_generated: bool,
     /// The OID and file node of the table and of each partition.
     pub files: String,
     /// The blocks of the largest partition. `None` if it cannot be read by `ctid`, which needs

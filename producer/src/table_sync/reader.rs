@@ -27,7 +27,7 @@ pub(super) struct CopyAttempt {
     pub job: CopyJob,
     pub copy: Id,
     pub plan: TableReadPlan,
-    pub is_binary: bool,
+    pub(crate) is_binary: bool,
     next_chunk: AtomicU64,
     has_failed: AtomicBool,
 }
@@ -66,7 +66,7 @@ pub(super) enum ReaderOutput {
 pub(super) struct RoundWork {
     pub attempts: Vec<CopyAttempt>,
     /// Each range with the index of its attempt.
-    pub ranges: Vec<(usize, BlockRange)>,
+    pub(crate) ranges: Vec<(usize, BlockRange)>,
     next_range: AtomicUsize,
     sent_bytes: AtomicUsize,
     writer: Writer,

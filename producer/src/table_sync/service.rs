@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::Error;
 use walbraid_kafka::table_sync::Control;
-use walbraid_schemas::process::backoff::BackOff;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::process::backoff::BackOff;
 use walbraid_schemas::table_sync::{FailureKind, Id, Message};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 

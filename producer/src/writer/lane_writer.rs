@@ -21,9 +21,9 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
+use walbraid_schemas::envelope::headers;
 use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind};
-use walbraid_schemas::envelope::headers;
 
 use crate::error::{self, ProducerFailure};
 use crate::log::claim_copy::ClaimCopySchedule;
@@ -52,9 +52,9 @@ pub(crate) struct ClaimedLanesStart {
     pub writer: KafkaWriter,
     pub record_bytes_max: usize,
     /// `None` if the stream has a registry.
-    pub repeat_limits: Option<RepeatLimits>,
+    pub(crate) repeat_limits: Option<RepeatLimits>,
     pub reader: Arc<LaneReader>,
-    pub confirmer: Confirmer,
+    pub(crate) confirmer: Confirmer,
     pub metrics: ProducerMetrics,
     pub shutdown: CancellationToken,
 }

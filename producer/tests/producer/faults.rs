@@ -131,7 +131,7 @@ async fn a_registry_that_is_away_is_waited_for() {
 async fn a_registry_that_does_not_know_yet_what_it_took_is_waited_for() {
     let mut place = Place::new(TABLE).await;
     let registry = Front::of(&place.bed.stack.addresses.registry_url).await;
-    place.config.registry.urls = vec![registry.url.clone()];
+    place.config.kafka.registry.urls = vec![registry.url.clone()];
     let producer = place.run();
     registry.refuse("GET", "/schemas/ids/", 404);
     let xids = insert(&place.publisher().await, "a", 1).await;

@@ -2,8 +2,8 @@
 
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
-use walbraid_schemas::{Body, Envelope, Heartbeat, StopKind, envelope};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::{Body, Envelope, Heartbeat, StopKind, envelope};
 use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::place::{Place, insert};

@@ -3,7 +3,6 @@
 mod long;
 mod stream;
 
-use walbraid_producer::log::reader;
 use walbraid_schemas::envelope::lanes::Cause;
 
 use self::stream::{Link, Stream};
@@ -79,7 +78,7 @@ async fn a_running_producer_adopts_added_lanes() {
     stream.place.config.kafka.partitions = 3;
     let (config, incarnation) = (&stream.place.config, stream.place.start.incarnation);
     for expected in [true, false] {
-        let added = reader::add_lanes(config, &stream.options, incarnation).await;
+        let added = walbraid_producer::log::growth::add_lanes(config, incarnation).await;
         assert_eq!(added, Ok(expected));
     }
     stream.until_grown(&producer).await;

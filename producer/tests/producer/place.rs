@@ -9,12 +9,15 @@ use rdkafka::Message;
 use rdkafka::message::OwnedMessage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_producer::{Config, Options, config, first_heartbeat_with_options};
-use walbraid_producer::source::slot;
+use walbraid_kafka::registry::RegistryConfig;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_producer::log::topic;
-use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
-use walbraid_schemas::{Body, Change, Envelope, Incarnation, LinkKind, Lsn, Part, Stop, envelope};
+use walbraid_producer::source::slot;
+use walbraid_producer::{ProducerConfig, config, first_heartbeat};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
+use walbraid_schemas::table_sync::settings::SnapshotSettings;
+use walbraid_schemas::{Body, Change, Envelope, Incarnation, LinkKind, Lsn, Part, Stop, envelope};
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
@@ -24,7 +27,7 @@ use walbraid_wire::{ConnectOptions, Environment};
 /// A stream that is set up.
 pub(crate) struct Place {
     pub(crate) bed: Bed,
-    pub(crate) config: Config,
+    pub(crate) config: ProducerConfig,
     pub(crate) start: Position,
 }
 
@@ -71,8 +74,8 @@ impl Place {
     }
 
     /// Starts a producer that is told something else.
-    pub(crate) fn run_with(&self, config: Config) -> Running {
-        Running::start(config, Options::default())
+    pub(crate) fn run_with(&self, config: ProducerConfig) -> Running {
+        Running::start(config)
     }
 
     /// A session on the publisher.
@@ -142,11 +145,10 @@ impl Place {
 }
 
 impl Running {
-    pub(crate) fn start(config: Config, options: Options) -> Running {
+    pub(crate) fn start(config: ProducerConfig) -> Running {
         let shutdown = CancellationToken::new();
         let mut registry = Registry::default();
-        let running =
-            walbraid_producer::run_with_options(config, options, &mut registry, shutdown.clone());
+        let (running, _) = walbraid_producer::run(config, &mut registry, shutdown.clone());
         Running {
             shutdown,
             task: tokio::spawn(running),
@@ -185,11 +187,11 @@ impl Running {
 }
 
 /// The configuration of a bed's producer.
-pub(crate) fn config(bed: &Bed) -> Config {
+pub(crate) fn config(bed: &Bed) -> ProducerConfig {
     let addresses = &bed.stack.addresses;
     let connect = ConnectOptions::parse(&bed.publisher_url, &Environment::empty()).unwrap();
     let bootstrap = ("bootstrap.servers".to_owned(), addresses.kafka.clone());
-    Config {
+    ProducerConfig {
         stream: bed.name.clone(),
         publisher: config::Publisher {
             connect,
@@ -201,34 +203,60 @@ pub(crate) fn config(bed: &Bed) -> Config {
             local_origin_only: false,
             slot_lock_timeout_ms: 60_000,
         },
-        kafka: config::Kafka {
+        kafka: TopicConfig {
             properties: BTreeMap::from([bootstrap]),
             topic: bed.topic.name.clone(),
             lane: 0,
             partitions: 1,
             replication_factor: 1,
             retention_ms: -1,
+            group_id: format!("walbraid.{}", bed.name),
+            reader_queue_bytes: 0,
+            registry: RegistryConfig {
+                urls: vec![addresses.registry_url.clone()],
+                timeout_ms: 10_000,
+                ..RegistryConfig::default()
+            },
         },
-        registry: config::Registry {
-            urls: vec![addresses.registry_url.clone()],
-            ..config::Registry::default()
+        limits: config::Limits {
+            publish_memory_bytes: 64 << 20,
+            receive_buffer_bytes: 4 << 20,
+            record_bytes_max: None,
+            transaction_memory_bytes: 16 << 20,
+            buffer_memory_bytes: 64 << 20,
+            spool_directory: config::spool_directory(),
         },
-        limits: config::Limits::default(),
         intervals: config::Intervals {
             status_interval_ms: 100,
             heartbeat_interval_ms: 200,
-            ..config::Intervals::default()
+            heartbeat_idle_interval_ms: 300_000,
+            receive_timeout_ms: 60_000,
+            stall_warning_ms: 5_000,
+            retry_backoff_max_ms: 10_000,
+            shutdown_timeout_ms: 5_000,
         },
+        snapshot: SnapshotSettings {
+            initial: false,
+            workers: 4,
+            max_bytes_per_second: 0,
+            partitions: 4,
+            retention_ms: 604_800_000,
+        },
+        standby: false,
+        resume: None,
+        routing: config::Routing::default(),
+        replicates_ddl: false,
+        drift_interval_ms: 0,
+        replicates_sequences: false,
+        serves_export: false,
+        needs_messages: false,
+        catch_up_bytes: 0,
     }
 }
 
 /// Makes topic, slot and first record; returns where a reader starts.
-pub(crate) async fn set_up(config: &Config) -> Position {
-    set_up_with(config, &Options::default()).await
-}
-
-pub(crate) async fn set_up_with(config: &Config, options: &Options) -> Position {
-    topic::create(&config.kafka).await.unwrap();
+pub(crate) async fn set_up(config: &ProducerConfig) -> Position {
+    topic::create(&config.kafka, &config.limits).await.unwrap();
     let start_lsn = slot::create(&config.publisher).await.unwrap();
     let incarnation = Incarnation(rand::random());
     let publisher = walbraid_wire::sql(&config.publisher.connect, &[]).await;
@@ -236,7 +264,7 @@ pub(crate) async fn set_up_with(config: &Config, options: &Options) -> Position 
     let timeline = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int4";
     let timeline = publisher.unwrap().query_one(timeline, &[]).await.unwrap();
     let timeline = u32::try_from(timeline.get::<_, i32>(0)).unwrap();
-    first_heartbeat_with_options(config, options, incarnation, timeline, start_lsn)
+    first_heartbeat(config, incarnation, timeline, start_lsn)
         .await
         .unwrap();
     Position::start(incarnation, start_lsn)

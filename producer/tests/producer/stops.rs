@@ -1,11 +1,11 @@
 //! What a person must mend: each has a name of its own.
 
-use walbraid_producer::{Config, Finding};
-use walbraid_schemas::error::finding::Standing;
-use walbraid_producer::command::check;
-use walbraid_producer::source::{facts, slot};
+use walbraid_producer::ProducerConfig;
 use walbraid_producer::claim::slot_position;
+use walbraid_producer::command::check;
 use walbraid_producer::log::topic;
+use walbraid_producer::source::{facts, slot};
+use walbraid_schemas::error::finding::{Finding, Standing};
 use walbraid_schemas::{Body, Envelope, StopKind};
 use walbraid_tests::session::with_database;
 use walbraid_tests::wait::{PATIENCE, until};
@@ -16,7 +16,12 @@ use crate::place::{Place, insert, wal};
 const TABLE: &str = "CREATE TABLE a (id serial PRIMARY KEY, b text)";
 
 /// A producer that is told `change` stops for `kind`; its message says `words`.
-async fn stops(place: &Place, kind: StopKind, words: &str, change: impl FnOnce(&mut Config)) {
+async fn stops(
+    place: &Place,
+    kind: StopKind,
+    words: &str,
+    change: impl FnOnce(&mut ProducerConfig),
+) {
     let mut config = place.config.clone();
     change(&mut config);
     let stop = place.run_with(config).stopped().await;
@@ -243,7 +248,7 @@ async fn another_slot_than_the_streams_claims_nothing() {
     insert(&publisher, "a", 1).await;
     let create = format!("SELECT pg_create_logical_replication_slot('{other}', 'pgoutput')");
     publisher.run(&create).await;
-    let name_other = |config: &mut Config| config.publisher.slot.clone_from(&other);
+    let name_other = |config: &mut ProducerConfig| config.publisher.slot.clone_from(&other);
     let words = "no record in the topic ends";
     stops(&place, StopKind::SlotAheadOfLog, words, name_other).await;
     assert_eq!(claims(&place).await, 0);
@@ -274,10 +279,11 @@ async fn claims(place: &Place) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_with_more_copies_than_brokers_is_refused_by_the_key_that_asks_for_them() {
-    let mut kafka = Place::new(TABLE).await.config.kafka;
+    let config = Place::new(TABLE).await.config;
+    let mut kafka = config.kafka;
     kafka.topic.push_str("_copied");
     kafka.replication_factor = 3;
-    let stop = topic::create(&kafka).await.unwrap_err();
+    let stop = topic::create(&kafka, &config.limits).await.unwrap_err();
     assert_eq!(stop.kind, StopKind::Usage, "{stop}");
     assert!(
         stop.message.contains("_copied\" could not be created"),
@@ -408,8 +414,8 @@ async fn checks_find_what_would_stop_the_producer_and_change_nothing() {
         findings
             .iter()
             .filter_map(|finding| match &finding.standing {
-                Standing::Bad(stop) => Some(stop.kind),
-                Standing::Good | Standing::Doubtful(_) => None,
+                Standing::Error(stop) => Some(stop.kind),
+                Standing::Good(_) | Standing::Warning { .. } => None,
             })
             .collect()
     };
@@ -418,7 +424,7 @@ async fn checks_find_what_would_stop_the_producer_and_change_nothing() {
     let doubted = |findings: &[Finding]| {
         let mut doubtful = findings
             .iter()
-            .filter(|finding| matches!(finding.standing, Standing::Doubtful(_)));
+            .filter(|finding| matches!(finding.standing, Standing::Warning { .. }));
         doubtful.any(|finding| finding.subject == "publisher: row filters")
     };
     assert!(!doubted(&findings), "{findings:?}");
@@ -431,7 +437,7 @@ async fn checks_find_what_would_stop_the_producer_and_change_nothing() {
     let mut config = place.config.clone();
     config.publisher.publications = vec!["nothing".to_owned()];
     config.kafka.topic = "no_topic".to_owned();
-    config.registry.urls = vec!["http://127.0.0.1:9/".to_owned()];
+    config.kafka.registry.urls = vec!["http://127.0.0.1:9/".to_owned()];
     let findings = check::check(&config).await;
     let expected = [
         StopKind::Publication,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use walbraid_producer::command::check;
 use walbraid_producer::config::Streaming;
 use walbraid_schemas::error::finding::Standing;
-use walbraid_producer::command::check;
 use walbraid_schemas::{Body, LinkKind, Stop, StopKind};
 use walbraid_tests::front::Front;
 use walbraid_tests::session::Session;
@@ -123,7 +123,7 @@ async fn interleaved_transactions_of_the_oldest_publisher() {
     let warned = async || {
         let findings = check::check(&place.config).await;
         findings.into_iter().any(|finding| match finding.standing {
-            Standing::Doubtful(concern) => concern.message.contains("partitioned: public.leaf"),
+            Standing::Warning { message, .. } => message.contains("partitioned: public.leaf"),
             _ => false,
         })
     };
@@ -357,7 +357,7 @@ async fn a_backlog_comes_whole_and_what_follows_in_blocks() {
 async fn a_backlog_that_has_grown_again_is_no_reason_for_another_claim() {
     let mut place = place().await;
     let registry = Front::of(&place.bed.stack.addresses.registry_url).await;
-    place.config.registry.urls = vec![registry.url.clone()];
+    place.config.kafka.registry.urls = vec![registry.url.clone()];
     let publisher = place.publisher().await;
     let backlog = async || {
         for _ in 0..18 {
@@ -511,7 +511,7 @@ async fn a_large_transaction_from_elsewhere_is_left_out_by_the_oldest_publisher(
 async fn a_lost_publisher_ends_the_writing_of_a_transaction() {
     let mut place = place().await;
     let registry = Front::of(&place.bed.stack.addresses.registry_url).await;
-    place.config.registry.urls = vec![registry.url.clone()];
+    place.config.kafka.registry.urls = vec![registry.url.clone()];
     place.config.intervals.status_interval_ms = 10;
     place.config.intervals.retry_backoff_max_ms = 100;
     let publisher = place.publisher().await;

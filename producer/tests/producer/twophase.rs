@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use walbraid_schemas::error::finding::Standing;
 use walbraid_producer::command::check;
+use walbraid_schemas::error::finding::Standing;
 use walbraid_schemas::{Body, LinkKind, Lsn};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
@@ -307,7 +307,7 @@ async fn a_failover_slot_of_17_is_not_switched_and_goes_on() {
     place.config.publisher.two_phase = true;
     let findings = check::check(&place.config).await;
     let is_warned = findings.iter().any(|finding| match &finding.standing {
-        Standing::Doubtful(concern) => concern.message.contains("is not switched"),
+        Standing::Warning { message, .. } => message.contains("is not switched"),
         _ => false,
     });
     assert!(is_warned, "{findings:?}");

@@ -2,8 +2,8 @@
 //!
 //! The reader never panics, and does not trust a length or a count.
 
-use crate::lsn::Lsn;
 use crate::avro::varint;
+use crate::lsn::Lsn;
 
 /// The most items for which an array reserves memory before it has read them.
 const RESERVED_ITEMS_MAX: usize = 1_024;

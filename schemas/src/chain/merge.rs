@@ -12,13 +12,13 @@
 
 use crate::chain::{Position, Reader, Start, Verdict};
 use crate::envelope::{Body, Claim, Envelope, Heartbeat, NO_CLAIM, Part};
+use crate::error::{Notice, Stop};
 use crate::incarnation::Incarnation;
 use crate::lsn::Lsn;
-use crate::error::{Notice, Stop};
 
 /// A record of the merged chain.
 #[derive(Clone, Debug)]
-pub struct Merged<T> {
+pub(crate) struct Merged<T> {
     /// Its offset in the merged chain, counted from 0.
     pub offset: i64,
     /// The record. A claim voids the parts of an unfinished link.

@@ -5,9 +5,9 @@
 
 use super::refusal;
 use crate::envelope::{Body, Envelope, NO_CLAIM};
+use crate::error::Stop;
 use crate::incarnation::Incarnation;
 use crate::lsn::Lsn;
-use crate::error::Stop;
 
 /// Where a reader stands: behind the last link it took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use super::coverage::Coverage;
 use super::refusal::{self, Refusal};
 use super::{Nothing, Position, Side, Start, Step, Verdict};
 use crate::envelope::{Body, Claim, Envelope, LinkKind, NO_CLAIM, Part};
-use crate::lsn::Lsn;
 use crate::error::Stop;
+use crate::lsn::Lsn;
 
 /// Reads a lane: records in, links out.
 #[derive(Clone, Debug)]
@@ -120,7 +120,7 @@ impl Reader {
 
     /// The newest claim that is known; -1 when none is. Until a record uses the claim, this is
     /// its offset, and then its number.
-    pub fn newest_claim_offset(&self) -> i64 {
+    pub(crate) fn newest_claim_offset(&self) -> i64 {
         let waiting = self.claims.waiting().unwrap_or(self.setup_offset);
         self.newest.number.max(waiting)
     }

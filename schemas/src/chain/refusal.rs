@@ -2,9 +2,9 @@
 
 use super::Position;
 use crate::envelope::{Envelope, Part};
+use crate::error::{RECREATE_STREAM, Stop, StopKind};
 use crate::incarnation::Incarnation;
 use crate::lsn::Lsn;
-use crate::error::{RECREATE_STREAM, Stop, StopKind};
 
 /// A reader does not go on.
 pub(super) enum Refusal {

@@ -1,8 +1,8 @@
 //! Where a reader starts, and its answer to each record.
 
 use super::Position;
-use crate::lsn::Lsn;
 use crate::error::Stop;
+use crate::lsn::Lsn;
 
 /// Where a reader is put before its first record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

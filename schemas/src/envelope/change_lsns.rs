@@ -4,9 +4,9 @@
 //! They belong, in order, to the link's changes that are no messages. The part before a fragmented
 //! change has that change's LSN. An application cannot forge the message, whose own LSN is 0.
 
+use crate::avro::varint;
 use crate::envelope::{Change, Part};
 use crate::lsn::Lsn;
-use crate::avro::varint;
 
 const PREFIX: &str = "walbraid.lsn";
 

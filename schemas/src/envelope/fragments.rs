@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
 
-use crate::envelope::Change;
-use crate::table::{Carrier, Table};
-use crate::row;
 use crate::avro::varint;
+use crate::envelope::Change;
+use crate::row;
+use crate::table::{Carrier, Table};
 
 /// The longest value that [`FragmentList::abridge`] keeps.
 const KEPT_VALUE_BYTES_MAX: usize = 1_024;

@@ -11,13 +11,13 @@ use crate::lsn::Lsn;
 /// `claim`, `heartbeat`, `notice`, `part`: see [`kind_of`].
 pub const KIND: &str = "walbraid.kind";
 /// The writer's claim offset, decimal.
-pub const CLAIM_OFFSET: &str = "walbraid.claim-offset";
+pub(crate) const CLAIM_OFFSET: &str = "walbraid.claim-offset";
 /// The record's number under its claim, decimal.
-pub const SEQ: &str = "walbraid.seq";
+pub(crate) const SEQ: &str = "walbraid.seq";
 /// The end LSN, as `X/X`.
-pub const END_LSN: &str = "walbraid.end-lsn";
+pub(crate) const END_LSN: &str = "walbraid.end-lsn";
 /// The previous end LSN, as `X/X`.
-pub const PREVIOUS_END_LSN: &str = "walbraid.previous-end-lsn";
+pub(crate) const PREVIOUS_END_LSN: &str = "walbraid.previous-end-lsn";
 /// The envelope version, decimal. Absent in version 1.
 pub const VERSION: &str = "walbraid.version";
 /// The remedy for the error that a notice reports. Only notices have it.

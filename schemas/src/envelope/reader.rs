@@ -9,9 +9,9 @@ use super::{
     Origin, Part, TableRef,
 };
 use crate::avro::datum::DatumReader;
-use crate::incarnation::Incarnation;
 use crate::error::stored_text::read_remedy;
 use crate::error::{Notice, Remedy};
+use crate::incarnation::Incarnation;
 
 /// In the order of the Avro enum.
 const LINK_KINDS: &[LinkKind] = &[
@@ -39,16 +39,16 @@ pub(super) fn read_envelope(
             0 => Body::Claim(read_claim(input)?),
             1 => Body::Heartbeat(Heartbeat {}),
             2 => {
-let mut notice = Notice {
-                kind: input.string()?,
-                message: input.string()?,
-                detail: input.optional(DatumReader::string)?,
-                hint: input.optional(DatumReader::string)?,
-            remedy: Remedy::Other,
-};
-notice.remedy = read_remedy(notice.hint.as_deref());
-Body::Notice(notice)
-}
+                let mut notice = Notice {
+                    kind: input.string()?,
+                    message: input.string()?,
+                    detail: input.optional(DatumReader::string)?,
+                    hint: input.optional(DatumReader::string)?,
+                    remedy: Remedy::Other,
+                };
+                notice.remedy = read_remedy(notice.hint.as_deref());
+                Body::Notice(notice)
+            }
             3 => Body::Part(read_part(input, datum)?),
             _ => return Err(input.expected("a known kind of record")),
         },

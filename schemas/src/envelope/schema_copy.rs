@@ -10,8 +10,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::envelope::TableRef;
 use crate::avro::fingerprint;
+use crate::envelope::TableRef;
 use crate::table::Table;
 use crate::table::facts::TableFacts;
 

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::{Body, Change, Claim, Envelope, OldTuple, Part};
 use crate::avro::datum::{write_array, write_bytes, write_longs, write_optional, write_string};
-use crate::error::Notice;
 use crate::avro::varint;
+use crate::error::Notice;
 
 pub(super) fn write_envelope(envelope: &Envelope, out: &mut Vec<u8>) {
     out.extend_from_slice(&envelope.incarnation.0);

@@ -75,7 +75,7 @@ impl Remedy {
     }
 }
 
-/// The cause of an error of Kafka or the registry, where its kind is not specific enough.
+/// The cause of an error, where its kind is not specific enough.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ErrorCode {
     /// The registry finds a schema incompatible with the earlier ones of its subject.
@@ -84,4 +84,6 @@ pub enum ErrorCode {
     RefusedLogin,
     /// Kafka or the registry does not permit the request to this user.
     Forbidden,
+    /// A database has an older version of schema `walbraid`, which an upgrade brings up to date.
+    OutdatedSchema,
 }

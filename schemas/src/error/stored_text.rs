@@ -26,7 +26,7 @@ pub fn read_remedy(hint: Option<&str>) -> Remedy {
 }
 
 /// Whether the error of a table copy, stored without a flag for this, ends its retries.
-pub fn is_copy_stopped(text: &str) -> bool {
+pub(crate) fn is_copy_stopped(text: &str) -> bool {
     text.ends_with("The copy is stopped until the producer is restarted.")
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Difference, Inventory, Member, Storage};
 
 /// The cause of the differences that [`ColumnHistory`] finds.
-pub const ALTERED: &str = "altered";
+pub(crate) const ALTERED: &str = "altered";
 
 /// The SQL for [`MemberColumn::kind`], given a row `t` of `pg_type`.
 pub const COLUMN_KIND: &str = "CASE WHEN t.oid >= 16384 THEN 'user' \

@@ -58,7 +58,7 @@ pub enum MarkCause {
 
 impl MarkCause {
     /// Every cause but [`Self::Other`].
-    pub const KNOWN: [Self; 23] = [
+    pub(crate) const KNOWN: [Self; 23] = [
         Self::Added,
         Self::Removed,
         Self::Replaced,

@@ -12,12 +12,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::{NAME_BYTES_MAX, OnPublisher, SchemaMap};
-use crate::error::{Stop, StopKind};
-use crate::envelope::sequences::{SequenceBatch, SequenceName};
-use crate::sql::object_name::TableName;
-use crate::table::Table;
 use crate::avro::fingerprint;
+use crate::envelope::sequences::{SequenceBatch, SequenceName};
+use crate::error::{Stop, StopKind};
+use crate::sql::object_name::TableName;
 use crate::sql::quote;
+use crate::table::Table;
 
 /// PostgreSQL refuses to create a schema whose name starts with `pg_`.
 const STAND_IN_PREFIX: &str = "pg_unmapped_";
@@ -82,7 +82,7 @@ impl SchemaMap {
 }
 
 /// A value that travels in a stream's topics.
-pub trait StreamNames {
+pub(crate) trait StreamNames {
     /// Calls `visit` once with each schema name that is to be translated.
     fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String));
 }

@@ -47,7 +47,7 @@ impl Ledger {
     }
 
     /// The entry whose current attempt is `copy`.
-    pub fn by_copy(&self, copy: Id) -> Option<&Entry> {
+    pub(crate) fn by_copy(&self, copy: Id) -> Option<&Entry> {
         self.entries.get(self.copies.get(&copy)?)
     }
 

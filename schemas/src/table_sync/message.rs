@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::binary::ColumnTypes;
 use super::chunk::ChunkHeader;
 use super::json::{definition, text};
+use crate::error::stored_text::is_copy_stopped;
 use crate::incarnation::{Incarnation, ParseIncarnationError};
 use crate::inventory::TableName;
 use crate::lsn::Lsn;
-use crate::error::stored_text::is_copy_stopped;
 use crate::table::Table;
 use crate::table::facts::TableFacts;
 
@@ -210,7 +210,7 @@ impl Manifest {
 
 /// A range of offsets in the snapshot topic. It can include records of other copies.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-pub struct Span {
+pub(crate) struct Span {
     /// The partition.
     pub partition: i32,
     /// The offset of the first record.

@@ -1,7 +1,7 @@
 //! The `[snapshot]` settings, which the producer and the consumer share.
 
-/// How tables are copied. Start from [`SnapshotSettings::default`] and set fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// How tables are copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotSettings {
     /// Whether new and out-of-sync tables are copied automatically.
     pub initial: bool,
@@ -13,16 +13,4 @@ pub struct SnapshotSettings {
     pub partitions: i32,
     /// Retention of a new snapshot topic.
     pub retention_ms: i64,
-}
-
-impl Default for SnapshotSettings {
-    fn default() -> Self {
-        Self {
-            initial: false,
-            workers: 4,
-            max_bytes_per_second: 0,
-            partitions: 4,
-            retention_ms: 604_800_000,
-        }
-    }
 }

@@ -2,12 +2,12 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use walbraid_schemas::Incarnation;
+use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::inventory::{
     ColumnHistory, Inventory, InventoryDelta, InventoryUpdate, Member, MemberColumn, Reassembler,
     Storage, TableName, chunks, differences,
 };
-use walbraid_schemas::Incarnation;
-use walbraid_schemas::avro::fingerprint;
 
 use crate::random::{Random, for_seeds};
 

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::envelope::lanes::{
+    Cause, Dependency, KeyKind, LaneInfo, Layout, Rules, TrackedKey,
+};
 use walbraid_schemas::envelope::{Version, decode_with_lanes, encode_with_lanes};
-use walbraid_schemas::envelope::lanes::{Cause, Dependency, KeyKind, LaneInfo, Layout, Rules, TrackedKey};
 
 use crate::avro::read_as_json;
 use crate::random::for_seeds;

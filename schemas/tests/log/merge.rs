@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::chain::merge::{Merge, Refused};
+use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::{Body, Envelope, Heartbeat, Incarnation, LinkKind, Lsn, Part, TableRef};
 
 use crate::random::for_seeds;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value as Json, json};
-use walbraid_schemas::{Body, Change, Envelope, Table, Value, envelope, row};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::{Body, Change, Envelope, Table, Value, envelope, row};
 
 use crate::chain::World;
 use crate::lane::{INCARNATION, read};

@@ -212,7 +212,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
         two_phase_lsn: Lsn(0),
     };
     let notice = Notice {
-remedy: walbraid_schemas::error::Remedy::Other,
+        remedy: walbraid_schemas::error::Remedy::Other,
         kind: "disk-full".to_owned(),
         message: "m".to_owned(),
         detail: None,

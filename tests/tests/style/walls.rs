@@ -30,17 +30,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("walbraid-apply", &["walbraid-schemas"]),
     (
         "walbraid-reader",
-        &[
-            "walbraid-apply",
-            "walbraid-kafka",
-            "walbraid-schemas",
-            "walbraid-wire",
-        ],
+&["walbraid-kafka", "walbraid-schemas", "walbraid-wire"],
     ),
     (
         "walbraid-subscriber",
         &[
             "walbraid-apply",
+"walbraid-kafka",
             "walbraid-reader",
             "walbraid-schemas",
             "walbraid-wire",
@@ -90,6 +86,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "walbraid-catalog",
             "walbraid-consumer",
             "walbraid-export",
+"walbraid-kafka",
             "walbraid-producer",
             "walbraid-reader",
             "walbraid-schemas",
@@ -237,7 +234,7 @@ fn pure_crates_reach_no_runtime_and_no_server() {
 }
 
 #[test]
-fn producer_and_consumer_do_not_know_each_other() {
+fn the_three_processes_do_not_know_each_other() {
     let graph = graph();
     let sides = [
         ("walbraid-producer", ["walbraid-consumer", "walbraid-apply"]),
@@ -245,6 +242,7 @@ fn producer_and_consumer_do_not_know_each_other() {
             "walbraid-consumer",
             ["walbraid-producer", "walbraid-decode"],
         ),
+        ("walbraid-export", ["walbraid-apply", "walbraid-subscriber"]),
     ];
     for (name, other) in sides {
         assert!(

@@ -147,17 +147,17 @@ impl Error {
 
     /// Like [`Self::to_stop`]. A hint calls the connection string `url`.
     pub fn to_stop_with_url(&self, server: &str, url: &str, role: ServerRole) -> Stop {
+        let describe = |kind| match (kind, role) {
+            _ if self.is_standby() => format!("{server} is a standby: {self}"),
+            (StopKind::ServerUnreachable, ServerRole::Publisher | ServerRole::Subscriber) => {
+                format!("{server} cannot be reached: {self}")
+            }
+            _ => format!("{server}: {self}"),
+        };
         let stop = |kind| Stop {
-            kind,
-            message: match (kind, role) {
-                _ if self.is_standby() => format!("{server} is a standby: {self}"),
-                (StopKind::ServerUnreachable, ServerRole::Publisher | ServerRole::Subscriber) => {
-                    format!("{server} cannot be reached: {self}")
-                }
-                _ => format!("{server}: {self}"),
-            },
             detail: self.detail().map(str::to_owned),
             hint: self.hint().map(str::to_owned),
+            ..Stop::new(kind, describe(kind))
         };
         let mut stop = match self {
             Error::Server(error) => error.to_stop(server, role),

@@ -9,8 +9,8 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::SetUp;
+use crate::servers::table_sync::copy_targets;
 use crate::stream::export::list_tables;
 use crate::stream::kafka_needs::findings::{SUBJECT, TestedStream};
 use crate::stream::kafka_needs::{KafkaNeeds, derive_reverse};
@@ -100,7 +100,10 @@ pub(super) async fn writing(config: &Config) -> Finding {
 
 /// Checks that the consumer may join its group.
 pub(super) async fn group(config: &Config) -> Finding {
-    let (kafka, group) = (config.consumer.kafka.clone(), config.consumer.group_id());
+    let (kafka, group) = (
+        config.consumer.kafka.clone(),
+        config.consumer.kafka.group_id.clone(),
+    );
     let privilege = format!("READ on consumer group \"{group}\"");
     let test = move || may_join(&kafka.properties, &group, &kafka.topic);
     check(

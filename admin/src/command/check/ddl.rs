@@ -7,11 +7,11 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::publisher::capture::{
     self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT,
 };
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copy_targets;
 
 const CAPTURE: &str = "publisher: DDL capture";
 const PRIVILEGES: &str = "subscriber: DDL privileges";
@@ -67,7 +67,7 @@ pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
         let found = check_publisher(config, publisher, is_set_up).await;
         findings.extend(found.unwrap_or_else(|stop| vec![Finding::error(CAPTURE, stop)]));
     }
-    if !config.consumer_options.replicates_ddl {
+    if !config.consumer.replication.replicates_ddl {
         return findings;
     }
     let Ok(subscriber) = session::subscriber(config, "walbraid check").await else {
@@ -89,7 +89,7 @@ async fn check_publisher(
         let message = format!("the capture {}", CaptureDefect::BreaksRestores.describe());
         findings.push(Finding::warning(CAPTURE, message, REPLACE_CAPTURE_HINT));
     }
-    if !config.consumer_options.replicates_ddl {
+    if !config.consumer.replication.replicates_ddl {
         return Ok(findings);
     }
     match CaptureDefect::find(config, status.as_ref()) {
@@ -108,7 +108,7 @@ async fn check_publisher(
             "They could forge schema changes, which run on the subscriber as the apply role.",
         ));
     }
-    let trusted = &config.consumer_options.trusted_roles;
+    let trusted = &config.consumer.replication.trusted_roles;
     let unknown = publisher.fetch_all(UNKNOWN_ROLES, &[trusted]).await?;
     if !unknown.is_empty() {
         let names = Vec::from_iter(unknown.iter().map(|row| row.get::<_, &str>(0))).join(", ");

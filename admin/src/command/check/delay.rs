@@ -20,7 +20,7 @@ const SKEW_MIN: Duration = Duration::from_secs(1);
 
 /// Whether the publisher's present schema may still be on its way.
 pub(super) fn postpones_schema(config: &Config) -> bool {
-    config.consumer_options.is_delayed() && config.consumer_options.replicates_ddl
+    config.consumer.replication.is_delayed() && config.consumer.replication.replicates_ddl
 }
 
 pub(super) fn describe_uncompared() -> Finding {
@@ -29,7 +29,7 @@ pub(super) fn describe_uncompared() -> Finding {
 }
 
 pub(super) async fn findings(config: &Config) -> Vec<Finding> {
-    let delay = config.consumer_options.delay;
+    let delay = config.consumer.replication.delay;
     if delay.is_zero() {
         return Vec::new();
     }

@@ -3,18 +3,16 @@
 use std::time::Duration;
 
 use walbraid_catalog::SchemaDifference;
+use walbraid_schemas::Stop;
 use walbraid_schemas::error::finding::{CheckId, Finding};
-use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 
 use super::delay::postpones_schema;
 use super::unchecked;
 use crate::config::Config;
-use crate::schema::ddl::catch_up::DDL_SCHEMA_VERSION;
 use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{self, Session};
+use crate::servers::table_sync::copy_targets::list;
 use crate::stream::stream_state::StreamState;
 
 const APPLICATION: &str = "walbraid check";
@@ -39,7 +37,7 @@ pub(super) async fn check(
 ) -> Option<SchemaComparison> {
     let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
     let (mut differences, mut comparison) = (Vec::new(), None);
-    if config.consumer_options.replicates_ddl && !postpones_schema(config) {
+    if config.consumer.replication.replicates_ddl && !postpones_schema(config) {
         match compare(config, &subscriber, findings).await {
             Ok(found) => (differences, comparison) = found,
             Err(cause) => findings.push(unchecked(SCHEMA, &cause)),
@@ -86,7 +84,7 @@ fn is_pending(config: &Config, work: &PendingWork, finding: &Finding) -> bool {
         }
         // Copied rows can arrive before the value of their sequence.
         Some(CheckId::SequenceLag) => {
-            config.consumer_options.replicates_sequences && !work.tables.is_empty()
+            config.consumer.replication.replicates_sequences && !work.tables.is_empty()
         }
         Some(CheckId::TableDefinition) => work.has_schema_changes,
         _ => work.has_schema_changes && is_missing_object(finding),
@@ -99,12 +97,6 @@ async fn compare(
     subscriber: &Session,
     findings: &mut Vec<Finding>,
 ) -> Result<(Vec<SchemaDifference>, Option<SchemaComparison>), Stop> {
-    if schema::version(subscriber).await? < Some(DDL_SCHEMA_VERSION) {
-        let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
-        let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
-        findings.push(Finding::error(SCHEMA, stop));
-        return Ok((Vec::new(), None));
-    }
     let mut servers = SchemaComparer::open(config, APPLICATION).await?;
     let comparison = servers.compare_once(config).await?;
     let differences = comparison.differences();

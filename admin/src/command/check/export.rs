@@ -11,8 +11,8 @@ use walbraid_export::{
 use walbraid_kafka::topic::may_join;
 use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 
@@ -22,8 +22,8 @@ pub(super) use self::whole_rows::HAS_TOASTED_VALUES;
 use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session;
+use crate::servers::table_sync::copy_targets;
 use crate::stream::export::{describe_marks, describe_stop, list_tables};
 
 const TABLES: &str = "export: tables";
@@ -176,7 +176,7 @@ fn find_unused_patterns(
 }
 
 async fn check_kafka(export: &ExportConfig, findings: &mut Vec<Finding>) -> Result<(), Stop> {
-    let (kafka, group) = (export.source.kafka.clone(), export.group());
+    let (kafka, group) = (export.kafka.clone(), export.group());
     let message = format!("the Kafka user lacks READ on consumer group \"{group}\"");
     let test = move || may_join(&kafka.properties, &group, &kafka.topic);
     if let Ok(Ok(false)) = tokio::task::spawn_blocking(test).await {

@@ -2,18 +2,18 @@
 
 use std::collections::HashMap;
 
-use walbraid_reader::config::Rules;
 use walbraid_schemas::Stop;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::config::Rules;
 
 use super::export::HAS_TOASTED_VALUES;
 use super::unchecked;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::publisher::identity_changes::select_published;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::{count, list};
 
 const SUBJECT: &str = "publisher: old rows";
 
@@ -38,10 +38,9 @@ pub(super) async fn check_old_rows(
     publisher: &Session,
     subscriber: &Session,
 ) -> Option<Finding> {
-    let routing = config.producer_options.routing.as_ref();
-    let routes_by_column =
-        routing.is_some_and(|one| !one.key.is_empty() || !one.table_keys.is_empty());
-    let conflicts = &config.consumer_options.conflicts;
+    let routing = &config.producer.routing;
+    let routes_by_column = !routing.key.is_empty() || !routing.table_keys.is_empty();
+    let conflicts = &config.consumer.replication.conflicts;
     if routes_by_column || conflicts.any(|rules| *rules != Rules::default()) {
         return None;
     }

@@ -18,7 +18,7 @@ SELECT EXISTS (
     AND $2::text IN ('', a.attname::text))";
 
 pub(super) async fn findings(config: &Config) -> Vec<Finding> {
-    let routing = config.producer_options.routing.clone().unwrap_or_default();
+    let routing = config.producer.routing.clone();
     let general = (!routing.key.is_empty()).then_some((String::new(), routing.key));
     let keys: Vec<_> = general.into_iter().chain(routing.table_keys).collect();
     if keys.is_empty() {

@@ -3,8 +3,8 @@
 use walbraid_producer::{PublishedSequence, published_sequences};
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::replicated_sequences;
 
 use crate::config::Config;
@@ -16,7 +16,7 @@ const SUBJECT: &str = "publisher: sequences";
 /// Other checks report a server that cannot be reached. Before `setup`, sequences may be missing on
 /// the subscriber.
 pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
-    if !config.consumer_options.replicates_sequences || !config.sides.publisher {
+    if !config.consumer.replication.replicates_sequences || !config.sides.publisher {
         return Vec::new();
     }
     let Ok(publisher) = session::primary(config, "walbraid check").await else {
@@ -49,7 +49,7 @@ async fn examine(
         let names = (sequences.iter()).map(|one| OnPublisher::new(one.name.clone()));
         let renamed = Vec::from_iter(names.map(|name| name.rename(config.schema_map())));
         let names = Vec::from_iter(&renamed);
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         let found = replicated_sequences::check(subscriber, options, (&tables, &names), is_set_up);
         findings.extend(found.await.or_stop("subscriber")?);
     }

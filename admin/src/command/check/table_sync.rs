@@ -8,11 +8,11 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 use super::{NOT_THERE, access, unchecked};
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::published::locate_tables;
 use crate::servers::session::{self, Session};
 use crate::servers::stream_slot;
 use crate::servers::subscriber::SetUp;
+use crate::servers::table_sync::copy_targets;
 
 const APPLICATION: &str = "walbraid check";
 
@@ -51,11 +51,11 @@ pub(super) async fn check(
         .export
         .as_ref()
         .is_some_and(|one| one.exports_existing_rows);
-    let has_copies = config.consumer_options.snapshot.initial || exports_rows;
+    let has_copies = config.consumer.replication.snapshot.initial || exports_rows;
     if has_copies && may_use_topics && config.sides.publisher {
         findings.extend(Box::pin(capacity::check_capacity(config)).await);
     }
-    if !config.consumer_options.snapshot.initial {
+    if !config.consumer.replication.snapshot.initial {
         return;
     }
     if let Err(cause) = databases(config, set_up, findings).await {
@@ -99,7 +99,7 @@ async fn databases(
 async fn connections(config: &Config, session: &Session) -> Result<Finding, Stop> {
     let subject = format!("{}: connections for copies", session.server());
     let free: i64 = session.fetch_one(FREE_CONNECTIONS, &[]).await?.get(0);
-    let needed = config.consumer_options.snapshot.workers as i64 + 1;
+    let needed = config.consumer.replication.snapshot.workers as i64 + 1;
     let message = format!("{} free, {needed} needed", free.max(0));
     Ok(match free >= needed {
         true => Finding::good(&subject, message),

@@ -22,8 +22,8 @@ use crate::command::wait;
 use crate::config::Config;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
-use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 
 /// A transaction manager finishes a prepared transaction well within this time.
 const PREPARED_PATIENCE: Duration = Duration::from_secs(2);

@@ -5,9 +5,9 @@
 
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sql::quote;
 use walbraid_schemas::table::facts::{ColumnFacts, QUERY, TableFacts};
 use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table};
-use walbraid_schemas::sql::quote;
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use crate::config::Config;

@@ -18,10 +18,10 @@ use crate::operator::Operator;
 use crate::operator::options::SqlServer;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::writers;
-use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::published::{ForeignSchemas, describe_search_path, locate_tables};
 use crate::servers::publisher::relations::RelationList;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::write_gate::step::GateStep;
 use crate::servers::write_gate::{self, GateState, OtherSession, WriteGate};
 use crate::servers::write_watch;
@@ -335,7 +335,7 @@ async fn list_incoming_streams(config: &Config, publisher: &Session) -> Vec<Stri
         return Vec::new();
     };
     // The stream does not carry their rows, which reach the subscriber from their own origin.
-    if config.consumer_options.may_be_two_way() {
+    if config.consumer.replication.may_be_two_way() {
         return Vec::new();
     }
     let streams = list_others(publisher, &back.stream).await;

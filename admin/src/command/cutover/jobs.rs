@@ -19,9 +19,9 @@ use super::{CutoverProcedure, gate};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::extensions::jobs::{self, JobTable};
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::write_gate::read_closure;
 use crate::stream::stream_state::poll_within;
 

@@ -8,10 +8,10 @@ use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::relations::fate::RowFate;
 use crate::servers::publisher::relations::{RelationList, StoredRelation};
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 
 /// Returns the gaps as obstacles, and notes the tables that the user has left out.
 pub(super) async fn find_obstacles(

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
-use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::sql::quote;
 
 use super::obstacle::CutoverObstacle;
@@ -14,9 +14,9 @@ use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::published::ForeignSchemas;
 use crate::servers::session::{OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 /// The views that are in scope or read a table in scope; unless `$2`, only populated ones. A view
 /// reads more relations, directly or not, than any view that it reads, so their number gives the
@@ -179,7 +179,7 @@ pub(crate) async fn refresh(
     let (mut problems, mut due) = (Vec::new(), Vec::new());
     for view in &views.views {
         let (schema, name) = (view.schema.as_str(), view.name.as_str());
-        if config.consumer_options.excludes(schema, name) {
+        if config.consumer.replication.excludes(schema, name) {
             continue;
         }
         let problem = match subscriber.fetch_optional(TARGET, &[&schema, &name]).await? {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use walbraid_schemas::Stop;
 
 use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
-use crate::text::shell_word;
+use walbraid_schemas::process::shell::shell_word;
 
 /// One reason not to switch.
 #[derive(Clone, Debug, PartialEq, Eq)]

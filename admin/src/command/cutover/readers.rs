@@ -63,7 +63,7 @@ pub(super) async fn find_obstacles(
     moved: &[&Config],
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let list = Box::pin(ReaderList::read(config, publisher, is_reversed, moved)).await?;
-    Ok(list.list_obstacles(is_reversed || config.consumer_options.is_two_way()))
+    Ok(list.list_obstacles(is_reversed || config.consumer.replication.is_two_way()))
 }
 
 /// Tells the readers that stay that the clients have left, if the whole database has moved. The
@@ -86,7 +86,7 @@ async fn mark_if_read(config: &Config, publisher: &Session) -> Result<(), Stop> 
     // The export of a stream that ends never stays: it continues elsewhere, or ends too.
     let staying = find_obstacles(config, publisher, true, &[]).await?;
     if staying.is_empty()
-        || config.consumer_options.is_two_way()
+        || config.consumer.replication.is_two_way()
         || gate::find_unpublished(config, publisher).await?.is_some()
     {
         return Ok(());
@@ -124,7 +124,7 @@ impl ReaderList {
         if list.readers.iter().any(DatabaseReader::reads_other_rows) {
             list.is_partial = gate::find_unpublished(config, publisher).await?.is_some();
         }
-        if config.consumer_options.may_be_two_way() {
+        if config.consumer.replication.may_be_two_way() {
             // If the role may not read them, the peers are obstacles.
             let peers = tracking::list_feedback_slots(publisher).await;
             for slot in peers.unwrap_or_default() {

@@ -7,8 +7,8 @@
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use walbraid_schemas::{Stop, StopKind, Table};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind, Table};
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::{CutoverProcedure, gate, unfinished};
@@ -160,7 +160,7 @@ impl CutoverProcedure<'_> {
         let mut found = Vec::new();
         for published in self.tables.iter().filter(|table| !table.is_mirrored()) {
             let Table { schema, name, .. } = published.table();
-            if !self.config.consumer_options.excludes(schema, name) {
+            if !self.config.consumer.replication.excludes(schema, name) {
                 let name = quote::readable(schema, name);
                 let text = format!(
                     "table {name} was not compared, because its publication omits INSERT, UPDATE \

@@ -194,7 +194,7 @@ impl SequencePlan {
         }
         // Column values would cost an interleaved sequence its remainder.
         without_source.retain(|_, one| {
-            !config.consumer_options.may_be_two_way()
+            !config.consumer.replication.may_be_two_way()
                 || one
                     .state
                     .is_none_or(|state| state.definition.increment.abs_diff(0) == 1)
@@ -262,7 +262,7 @@ impl SequencePlan {
         pairs: &[&SequencePair],
         round: SequenceRound,
     ) -> Result<RoundOutcome, Stop> {
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         let writer = SequenceWriter {
             subscriber,
             uses: &self.uses,

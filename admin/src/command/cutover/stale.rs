@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use tokio_postgres::types::Oid;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::marks::written_tables;
 use walbraid_subscriber::store::{clones, streams};

@@ -3,16 +3,16 @@
 //! Its first line shows that a cutover wrote it. No other file is ever changed or removed, and a
 //! file that someone has edited is never replaced.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::init::request::SqlRequest;
 use crate::config::Config;
 use crate::config::file::{create_file, replace_file};
-use crate::text::{printable, shell_word};
+use crate::text::printable;
+use walbraid_schemas::process::shell::shell_word;
 
 const REVERSE_HEADER: &str = "# Written by walbraid cutover --reverse.\n";
 const MOVED_HEADER: &str = "# Written by walbraid cutover --move-export.\n";

@@ -82,7 +82,7 @@ pub(super) async fn switch_clients(
 
 /// Fails if the configuration does not allow a switch.
 pub(super) fn require_settings(config: &Config) -> Result<(), Stop> {
-    if config.consumer_options.may_be_two_way() {
+    if config.consumer.replication.may_be_two_way() {
         let stop = Stop::new(StopKind::Usage, "a two-way stream cannot be switched");
         return Err(
             stop.hint("Both servers take writes, so move the clients first. Then omit --switch.")

@@ -3,9 +3,9 @@
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::{self, Deferred};
+use walbraid_schemas::Stop;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
-use walbraid_schemas::Stop;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::marks::Mark;
 

@@ -2,8 +2,8 @@
 
 use futures_util::future::{try_join, try_join_all};
 use tokio_postgres::types::Oid;
-use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::sql::quote;
 
 use super::obstacle::CutoverObstacle;

@@ -33,7 +33,7 @@ pub fn write_configuration(
             draft.set_list(SCHEMA_MAP_KEY, &config.schema_map().to_entries());
         }
         if draft.get(RETENTION_KEY).is_none() {
-            let delay = config.consumer_options.delay;
+            let delay = config.consumer.replication.delay;
             draft.set_number(RETENTION_KEY, choose_retention_ms(delay));
         }
         add_passwords(&mut draft, &config, request.is_clone);
@@ -137,7 +137,7 @@ fn refuse_contradictions(options: &InitArgs, config: &Config) -> Result<(), Stop
             let hint = "Omit the subscriber, or use --goal replica,export.";
             return refuse("an export has no subscriber", hint);
         }
-    } else if options.owners.is_empty() && config.consumer_options.replicates_ddl {
+    } else if options.owners.is_empty() && config.consumer.replication.replicates_ddl {
         let hint = "Pass --owner for each role that owns the application's tables, or --no-ddl.";
         return refuse("replicating schema changes needs --owner", hint);
     }

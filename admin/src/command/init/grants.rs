@@ -17,8 +17,8 @@ mod roles;
 mod sharing;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_schemas::sql::quote::literal;
 
 pub(super) use self::sharing::name_state_role;
 use super::request::SqlRequest;

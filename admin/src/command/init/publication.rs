@@ -30,7 +30,7 @@ pub(crate) fn statements(config: &Config, request: &SqlRequest, name: Option<&St
         return String::new();
     };
     let sets_full = config.keyless_tables == Some(KeylessTables::Full);
-    let handles_later_tables = sets_full && config.producer_options.replicates_ddl;
+    let handles_later_tables = sets_full && config.producer.replicates_ddl;
     let rule = WholeRowRule::find(config).filter(WholeRowRule::is_on);
     let check = rule.map_or(String::new(), |_| publish_generated_columns(name))
         + &keyless::check_new_publication(name, sets_full);
@@ -79,7 +79,7 @@ pub(super) fn publish(config: &Config, request: &SqlRequest, role: &str) -> Stri
 
 /// Fails unless the administrator could install the capture, if the stream has one.
 pub(super) fn require_event_triggers(config: &Config) -> String {
-    match config.producer_options.replicates_ddl {
+    match config.producer.replicates_ddl {
         true => capture::probe_event_triggers(NO_EVENT_TRIGGERS),
         false => String::new(),
     }
@@ -87,7 +87,7 @@ pub(super) fn require_event_triggers(config: &Config) -> String {
 
 /// Installs the capture, if the stream has one. It must come last, because it changes settings.
 pub(crate) fn install_capture(config: &Config, role: &str) -> String {
-    if !config.producer_options.replicates_ddl {
+    if !config.producer.replicates_ddl {
         return String::new();
     }
     let script = capture::build_script(config, role);

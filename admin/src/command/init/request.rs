@@ -60,7 +60,7 @@ pub struct SqlRequest {
     pub(crate) is_clone: bool,
     /// For a reverse stream, the configuration whose SQL prepared it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub reverse_of: Option<PathBuf>,
+    pub(crate) reverse_of: Option<PathBuf>,
 }
 
 impl SqlRequest {
@@ -171,7 +171,7 @@ impl SqlRequest {
     }
 
     /// Reads the comment from a configuration file, if it has one.
-    pub fn from_comment(configuration: &str) -> Result<Option<Self>, Stop> {
+    pub(crate) fn from_comment(configuration: &str) -> Result<Option<Self>, Stop> {
         let mut lines = configuration.lines();
         let json = lines.find_map(|line| line.strip_prefix(PREFIX));
         json.map(serde_json::from_str).transpose().map_err(|error| {

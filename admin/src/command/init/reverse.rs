@@ -16,7 +16,11 @@ use crate::servers::script::{do_block, dollar_quote};
 
 /// The configuration of the reverse stream.
 pub(crate) fn configure(config: &Config) -> Result<Config, Stop> {
-    (config.given.reverse()).validate("the configuration of the reverse stream")
+    let keys = config.given.reverse();
+    Ok(Config {
+        schema_access: config.schema_access,
+        ..keys.validate("the configuration of the reverse stream")?
+    })
 }
 
 /// The qualified name of the function for a reverse stream, with its parentheses.

@@ -5,11 +5,11 @@
 
 use std::time::SystemTime;
 
-use walbraid_reader::config::LaneOrder;
 use walbraid_reader::log::release::ApplyLimit;
 use walbraid_reader::log::transactions::survey::{TopicSurvey, commits_changes, read_commit_time};
 use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_schemas::{LinkKind, Lsn, Stop};
+use walbraid_subscriber::config::LaneOrder;
 use walbraid_subscriber::hold;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus};
 use walbraid_subscriber::store::promotions::AppliedHistory;
@@ -101,7 +101,7 @@ impl SubscriberStream {
 
     pub(super) fn survey_topic(&self, lane_count: usize) -> TopicSurvey<'_> {
         TopicSurvey {
-            config: &self.config.consumer,
+            config: &self.config.consumer.kafka,
             incarnation: self.stream.incarnation,
             lane_count: lane_count as u32,
         }
@@ -137,9 +137,8 @@ impl SubscriberStream {
     pub(super) async fn audit_history(&self, limit: ApplyLimit) -> Result<HistoryAudit, Stop> {
         let lanes = self.read_positions().await?;
         let mut history = lanes.summarize(LaneOrder::Dependency);
-        let (config, options) = (&self.config.consumer, &self.config.consumer_options);
         let start = Start::After(history.reached_lsn);
-        let mut reader = TransactionReader::open(config, options, start, false).await?;
+        let mut reader = TransactionReader::open(&self.config.consumer.kafka, start, false).await?;
         let mut has_more = false;
         while let Some(reader) = &mut reader
             && let Some(piece) = reader.next_piece().await?

@@ -2,8 +2,8 @@
 
 use walbraid_consumer::pipeline::sole::EndedCopy;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
-use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::marks;
 use walbraid_subscriber::store::promotions::AppliedHistory;
@@ -57,7 +57,8 @@ pub(super) async fn find_stored(
     let unfinished = copies.iter().filter(|one| {
         one.state != State::Ready
             && !config
-                .consumer_options
+                .consumer
+                .replication
                 .excludes(&one.table.schema, &one.table.name)
     });
     let mut found = Vec::from_iter(unfinished.map(|one| describe_copy(one, ended)));

@@ -14,8 +14,8 @@ use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::operator::options::promotion::PromoteArgs;
-use crate::text::shell_word;
 use crate::text::time::{count_micros, rfc3339};
+use walbraid_schemas::process::shell::shell_word;
 
 pub(super) fn refuse_contradiction(options: &PromoteArgs) -> Result<(), Stop> {
     let mut commits = options.commit_prepared.iter();

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::filled_by;
 use walbraid_schemas::Stop;
-use walbraid_schemas::sql::extensions::{SCHEDULER_RELATIONS, is_scheduler_name};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sql::extensions::{SCHEDULER_RELATIONS, is_scheduler_name};
 use walbraid_subscriber::marks::{known_members, published_tables};
 
 use super::history::SubscriberStream;
@@ -72,7 +72,7 @@ impl PromotionScope {
         for row in rows {
             let (schema, name, is_table): (&str, &str, bool) = (row.get(1), row.get(2), row.get(3));
             let is_foreign = is_unknown && scope.foreign.contains(schema);
-            if !is_foreign && !config.consumer_options.excludes(schema, name) {
+            if !is_foreign && !config.consumer.replication.excludes(schema, name) {
                 scope.relations.push(row.get(0));
                 scope.schemas.insert(schema.to_owned());
                 scope

@@ -8,9 +8,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::envelope::sequences::SequenceName;
 use walbraid_schemas::Stop;
+use walbraid_schemas::envelope::sequences::SequenceName;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::sequences::next_value::SequenceUses;
 
@@ -63,7 +63,7 @@ impl SequenceMargins {
             rates: BTreeMap::new(),
             unpolled_changes: None,
         };
-        if !reads_topic || !stream.config.consumer_options.replicates_sequences {
+        if !reads_topic || !stream.config.consumer.replication.replicates_sequences {
             return Ok(margins);
         }
         let lanes = stream.read_positions().await?;
@@ -113,7 +113,7 @@ pub(super) async fn advance(
     is_rehearsal: bool,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let (sql, options) = (&stream.sql, &stream.config.consumer_options);
+    let (sql, options) = (&stream.sql, &stream.config.consumer.replication);
     let mut sequences = read_targets(sql, &scope.relations, &scope.foreign).await?;
     sequences.retain(|one| {
         // A function or a client can use any sequence. One that cannot be read is likely another's.

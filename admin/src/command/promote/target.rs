@@ -11,16 +11,16 @@ use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::log::release::{ApplyLimit, ReleaseRule};
 use walbraid_reader::log::transactions::survey::TimeSearchOutcome;
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::store::promotions::SealedPromotion;
 
 use super::history::SubscriberStream;
 use crate::config::Config;
-use crate::servers::table_sync::copy_progress::CopyProgress;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session;
 use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::table_sync::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_targets::list;
 use crate::text::time::{count_micros, rfc3339};
 
 const APPLICATION: &str = "walbraid consume";
@@ -33,8 +33,8 @@ pub async fn consume_until(
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
     let stream = SubscriberStream::open(&config, APPLICATION).await?;
-    let (config, options) = (&stream.config, &stream.config.consumer_options);
-    let mut consumer = SoleConsumer::open(&config.consumer, options, metrics).await?;
+    let (config, options) = (&stream.config, &stream.config.consumer.replication);
+    let mut consumer = SoleConsumer::open(&config.consumer, metrics).await?;
     consumer.require_alone().await?;
     inspect_all(&config.producer.kafka, PATIENCE).await?;
     refuse_past(&stream, limit, Lsn::INVALID).await?;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::{DeferredStatement, MigrationPlan, MigrationStep, ObjectKind};
+use walbraid_catalog::{MigrationPlan, MigrationStep, ObjectKind};
 use walbraid_consumer::ddl::{DdlReport, clear_reports};
 use walbraid_consumer::table_sync;
 use walbraid_reader::error::Failure;
@@ -13,7 +13,6 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::store::marks::build_migrated_sql;
-use walbraid_subscriber::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::backlog::StreamBacklog;
@@ -28,9 +27,9 @@ use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
 };
 use crate::schema::writers;
-use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::published::locate_tables;
 use crate::servers::subscriber::{delay, marks};
+use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::stream::lifecycle::{self, StreamCommand};
 
 struct ApplyCommand<'a> {
@@ -85,10 +84,8 @@ pub async fn migrate_schema(
 }
 
 async fn find_stream(config: &Config, servers: &SchemaComparer) -> Result<Option<Stream>, Failure> {
-    match schema::version(&servers.subscriber).await? {
-        Some(_) => streams::find(&servers.subscriber, &config.stream).await,
-        None => Ok(None),
-    }
+    let found = streams::find_if_installed(&servers.subscriber, &config.stream).await?;
+    Ok(found.and_then(|(stream, is_ready)| is_ready.then_some(stream)))
 }
 
 impl ApplyCommand<'_> {
@@ -123,11 +120,6 @@ impl ApplyCommand<'_> {
             return Ok(());
         }
         let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
-        let is_usable = schema::supports(subscriber, SchemaFeature::Ddl).await;
-        if !is_usable.map_err(Failure::from)? {
-            let upgraded = schema::install(subscriber).await;
-            upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
-        }
         if !copied.is_empty() {
             copy_targets::create_side_topics(self.config).await?;
         }
@@ -314,7 +306,7 @@ impl ApplyCommand<'_> {
             {
                 sql += &format!("; {}", build_migrated_sql(stream, &table));
             }
-            statements.push(DeferredStatement::unrelated(sql).encode());
+            statements.push(sql);
         }
         subscriber.run("SET synchronous_commit = on").await?;
         Ok(table_sync::defer_until(subscriber, stream, backlog.end, &statements).await?)

@@ -7,11 +7,11 @@ use std::time::Duration;
 use walbraid_catalog::{CatalogSchema, ObjectKind};
 use walbraid_consumer::table_sync;
 use walbraid_producer::inspect;
-use walbraid_reader::config::is_work_table;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::avro::names::OWN_SCHEMA;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sql::work_table::is_work_table;
 use walbraid_schemas::{Lsn, Stop, Table};
 use walbraid_subscriber::store::streams::{self, Stream};
 
@@ -127,7 +127,7 @@ pub(super) async fn may_hold_schema_changes(
 }
 
 async fn read_shapes(config: &Config, from: Lsn, end: Lsn) -> Result<Vec<Arc<Table>>, Failure> {
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     let mut tail = open_tail(config, from).await?;
     let (mut seen, mut shapes) = (HashSet::new(), Vec::new());
     while let Some(tail) = &mut tail

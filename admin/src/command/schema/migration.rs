@@ -119,7 +119,7 @@ impl<'a> SchemaMigration<'a> {
         comparison: &SchemaComparison,
     ) -> Result<(), Stop> {
         use ObjectKind::{Default, Identity, Sequence, Table};
-        if !self.config.consumer_options.replicates_sequences {
+        if !self.config.consumer.replication.replicates_sequences {
             return Ok(());
         }
         let changed = BTreeSet::from_iter(steps.iter().map(|step| &step.object));

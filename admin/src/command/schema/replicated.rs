@@ -12,11 +12,10 @@ use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::schema;
 
 use super::backlog::may_hold_schema_changes;
 use crate::config::Config;
-use crate::schema::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
+use crate::schema::ddl::catch_up::{SettledComparison, read_last_change};
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::servers::session::Session;
@@ -41,8 +40,7 @@ impl ReplicatedDdl {
         is_set_up: bool,
         timeout: Duration,
     ) -> Result<(SchemaComparison, Self), Stop> {
-        let is_supported = schema::version(&servers.subscriber).await? >= Some(DDL_SCHEMA_VERSION);
-        if !(config.consumer_options.replicates_ddl && is_set_up && is_supported) {
+        if !(config.consumer.replication.replicates_ddl && is_set_up) {
             let (reports, stream) = (reports::read(config, &servers.subscriber).await?, None);
             return Ok((servers.compare(config).await?, Self { reports, stream }));
         }

@@ -27,8 +27,8 @@ use crate::operator::Operator;
 use crate::operator::options::ResyncArgs;
 use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison, SchemaPosition};
-use crate::servers::table_sync::copy_targets::{list, missing};
 use crate::servers::subscriber::fan_out;
+use crate::servers::table_sync::copy_targets::{list, missing};
 use crate::stream::recovery::RestoredSchema;
 use crate::text::{count_of, printable};
 
@@ -40,7 +40,7 @@ const DESCRIPTIONS_MAX: usize = 10;
 /// Whether `resync --all` restores the schema. Without replicated DDL it is the user's, and in
 /// two-way replication a difference can be this node's own migration.
 pub(crate) fn is_wanted(config: &Config) -> bool {
-    config.consumer_options.replicates_ddl && !config.consumer_options.may_be_two_way()
+    config.consumer.replication.replicates_ddl && !config.consumer.replication.may_be_two_way()
 }
 
 /// Says if a schema that is not restored differs. A failure does not end the command.
@@ -149,15 +149,15 @@ impl<'a> SchemaRestorer<'a> {
         runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));
         self.migrate().await?;
         self.require_essentials(&self.comparison.plan(self.migration.allows_drop))?;
-        let encode = |step: &MigrationStep| {
+        let describe = |step: &MigrationStep| {
             let mut statement = DeferredStatement::new(step, &self.comparison.source);
             statement.sql = deferred_sql(step);
-            statement.encode()
+            (None, statement)
         };
         Ok(RestoredSchema {
             lsn,
             tables: self.migration.servers.published.tables.clone(),
-            deferred: self.deferred.iter().map(encode).collect(),
+            deferred: self.deferred.iter().map(describe).collect(),
         })
     }
 

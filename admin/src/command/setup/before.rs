@@ -3,11 +3,10 @@
 //! Owns the refusals that can be known beforehand: of the subscriber, the registry, the slot's name
 //! and the topic. Makes nothing. What changes between the look and the making is found again there.
 
-use walbraid_producer::config::Kafka;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::error::finding::{Finding, Statement};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
-use walbraid_subscriber::store::schema::{self, VERSION};
 use walbraid_subscriber::store::schema_maps::SchemaClaim;
 use walbraid_subscriber::store::streams::{self, Stream};
 
@@ -79,13 +78,7 @@ impl SetupRun<'_> {
 
     /// The stream of that name on the subscriber, and whether it is ready.
     async fn known(&self, stream: &Stream) -> Result<Option<(Stream, bool)>, Stop> {
-        let version = schema::version(self.subscriber).await?;
-        match version {
-            None => return Ok(None),
-            Some(..=VERSION) => {}
-            Some(_) => schema::require(self.subscriber).await?,
-        }
-        let found = streams::find_any(self.subscriber, &stream.name).await?;
+        let found = streams::find_if_installed(self.subscriber, &stream.name).await?;
         let other = found
             .as_ref()
             .and_then(|(found, _)| found.other_than(stream));
@@ -173,7 +166,7 @@ pub(super) fn report_warning(operator: &dyn Operator, warning: &Finding) {
 }
 
 /// The topic is another stream's.
-pub(super) fn foreign_log(kafka: &Kafka, incarnation: Incarnation) -> Stop {
+pub(super) fn foreign_log(kafka: &TopicConfig, incarnation: Incarnation) -> Stop {
     let message = format!("topic \"{}\" holds records of another stream", kafka.topic);
     Stop::new(StopKind::TopicMismatch, message)
         .detail(format!(

@@ -6,8 +6,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use walbraid_reader::config::Rules;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::Rules;
 use walbraid_subscriber::store::streams;
 
 use crate::config::Config;
@@ -19,7 +19,7 @@ pub(super) async fn await_publisher_clock(
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<(), Stop> {
-    let settings = &config.consumer_options.conflicts;
+    let settings = &config.consumer.replication.conflicts;
     if !settings.any(Rules::compares_times)
         || (streams::is_last(subscriber, &config.stream).await).or_stop("subscriber")?
     {

@@ -28,8 +28,8 @@ use super::join::BEGIN;
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun, export};
 use crate::operator::Operator;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::{self, conflicts, fan_out, marks};
+use crate::servers::table_sync::copy_targets;
 use crate::stream::pending_clone::{self, AwaitedClone};
 
 /// The members that have been changed since the clone's recovery, which resets the counters.
@@ -145,7 +145,11 @@ impl SetupRun<'_> {
             let removal = "removed the DDL capture and its signing key from the clone";
             made.operator.report(removal);
         }
-        let (name, lsn, group) = (&stream.name, start.lsn, config.consumer.group_id());
+        let (name, lsn, group) = (
+            &stream.name,
+            start.lsn,
+            config.consumer.kafka.group_id.clone(),
+        );
         made.say(
             true,
             &format!("stream \"{name}\" starting at {lsn}, with consumer group \"{group}\""),

@@ -32,9 +32,9 @@ use super::{SetupProgress, SetupRun};
 use crate::operator::Operator;
 use crate::operator::options::SchemaExtent;
 use crate::schema::schema_diff::{SchemaComparer, SchemaPosition};
-use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::extensions::{access, grants};
 use crate::servers::session::{self, Session};
+use crate::servers::table_sync::copy_targets::{self, count, list};
 
 /// The generated columns whose values are published. Before PostgreSQL 18 there are none, and
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON.

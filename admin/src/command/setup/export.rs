@@ -16,9 +16,9 @@ use super::source::SourceSetup;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::SetupArgs;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out;
+use crate::servers::table_sync::copy_targets;
 use crate::stream::export::{list_tables, roster_id};
 use crate::stream::recovery::{emptying, export_loss};
 
@@ -74,7 +74,7 @@ pub(super) async fn create_topics(config: &Config, made: &mut SetupProgress) -> 
 /// Fails if the slot has passed the topic's end, as after a return to a former cluster.
 async fn refuse_stale_topic(config: &Config) -> Result<(), Stop> {
     let producer = &config.producer;
-    let refusal = slot_position::look(producer, &config.producer_options).await?;
+    let refusal = slot_position::look(producer).await?;
     let Some(stop) = refusal.filter(|stop| stop.kind == StopKind::SlotAheadOfLog) else {
         return Ok(());
     };
@@ -105,8 +105,7 @@ impl SourceSetup<'_> {
             self.prepare_stream(entry, None, &mut made).await?;
             // The registry must not refuse the first record, when the cutover cannot go back.
             let config = self.config;
-            walbraid_producer::register_envelope(&config.producer, &config.producer_options)
-                .await?;
+            walbraid_producer::register_envelope(&config.producer).await?;
         } else if let Some(existing) = self.create_missing_stream(entry.clone(), &mut made).await? {
             if existing.is_listed && existing.producer_stream == self.config.stream {
                 Box::pin(refuse_stale_topic(self.config)).await?;
@@ -143,7 +142,7 @@ impl SourceSetup<'_> {
                 "entry in the list of subscribers; the producer needs [export] too",
             );
         } else if existing.producer_stream == config.stream
-            && growth::add_lanes(producer, &config.producer_options, existing.incarnation).await?
+            && growth::add_lanes(producer, existing.incarnation).await?
         {
             made.say(
                 true,

@@ -9,13 +9,13 @@ use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun};
-use crate::servers::table_sync::copy_targets;
 use crate::servers::published::locate_tables;
 use crate::servers::session::OrStop;
+use crate::servers::table_sync::copy_targets;
 
 impl SourceSetup<'_> {
     pub(super) async fn create_side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {
-        if self.config.consumer_options.snapshot.initial {
+        if self.config.consumer.replication.snapshot.initial {
             let created = copy_targets::create_side_topics(self.config).await?;
             let topics = copy_targets::side_topics(self.config);
             made.say(
@@ -53,7 +53,7 @@ impl SetupRun<'_> {
 
     /// Rows that a command loads get its commit time, and would beat a third node's older changes.
     async fn refuse_own_copy_in_mesh(&self) -> Result<(), Stop> {
-        if self.copy.is_none() || !is_two_way(&self.config.consumer_options) {
+        if self.copy.is_none() || !is_two_way(&self.config.consumer.replication) {
             return Ok(());
         }
         let peers = table_sync::peer_streams(self.subscriber, &self.config.stream).await?;
@@ -71,7 +71,7 @@ impl SetupRun<'_> {
 
     /// Marks the tables that a joining node has copied before this two-way stream existed.
     async fn mark_copied_earlier(&self, tables: Vec<TableName>) -> Result<(), Stop> {
-        if !is_two_way(&self.config.consumer_options) {
+        if !is_two_way(&self.config.consumer.replication) {
             return Ok(());
         }
         let (publisher, subscriber) = (self.publisher, self.subscriber);

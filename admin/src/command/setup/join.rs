@@ -106,12 +106,15 @@ impl SetupRun<'_> {
         if self.copies_through_kafka() && !self.can_start_at_schema() {
             let inventory = marks::inventory(config).await?;
             self.request_copies(&inventory, made).await?;
-            walbraid_subscriber::marks::set_baseline(subscriber, &stream.name, inventory)
-                .await?;
+            walbraid_subscriber::marks::set_baseline(subscriber, &stream.name, inventory).await?;
         }
         local::start(subscriber, &stream, &joinable.positions).await?;
         subscriber.run("COMMIT").await?;
-        let (name, start, group) = (&stream.name, stream.start_lsn, config.consumer.group_id());
+        let (name, start, group) = (
+            &stream.name,
+            stream.start_lsn,
+            config.consumer.kafka.group_id.clone(),
+        );
         made.say(
             true,
             &format!("stream \"{name}\" starting at {start}, with consumer group \"{group}\""),

@@ -7,10 +7,10 @@ use walbraid_schemas::error::finding::Finding;
 use super::SetupRun;
 use super::before::report_warning;
 use crate::operator::Operator;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::relations::{RelationList, gaps};
 use crate::servers::session::OrStop;
 use crate::servers::subscriber::locale::LocaleComparison;
+use crate::servers::table_sync::copy_targets::list;
 
 const CARRY_HINT: &str = "`walbraid cutover` refuses while they have data. Carry it over as \
     `walbraid help switch` shows, or accept its loss with `--accept unlogged` or \

@@ -26,9 +26,9 @@ use super::join::BEGIN;
 use super::{SetupProgress, SetupRun};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session::OrStop;
 use crate::servers::subscriber::{fan_out, location};
+use crate::servers::table_sync::copy_targets;
 use crate::stream::recovery::export_loss;
 use crate::text::append_sentence;
 

@@ -114,8 +114,9 @@ pub(crate) async fn finish(
         let mut made = SetupProgress::new(operator).quiet_if(true);
         Box::pin(setup.start_at(stream, start, &mut made)).await?;
     }
-    let options = resume::producer_options(config);
-    Box::pin(slot_position::look(&config.producer, &options)).await
+    let mut producer = config.producer.clone();
+    resume::allow_resuming(&mut producer, config);
+    Box::pin(slot_position::look(&producer)).await
 }
 
 /// Like [`finish`], for a moved export whose state has been handed over.
@@ -146,11 +147,7 @@ pub(crate) async fn finish_export(
             .first_heartbeat(incarnation, start, &mut made)
             .await?;
     }
-    Box::pin(slot_position::look(
-        &config.producer,
-        &config.producer_options,
-    ))
-    .await
+    Box::pin(slot_position::look(&config.producer)).await
 }
 
 impl SourceSetup<'_> {

@@ -20,7 +20,7 @@ use crate::servers::subscriber::{fan_out, marks};
 impl SetupRun<'_> {
     /// In two-way replication, each transaction must compete with the other nodes' writes.
     pub(super) fn can_start_at_schema(&self) -> bool {
-        let options = &self.config.consumer_options;
+        let options = &self.config.consumer.replication;
         options.replicates_ddl
             && !options.is_two_way()
             && self.copies_through_kafka()
@@ -108,7 +108,7 @@ impl SetupRun<'_> {
 
     /// The version of the publisher's schema, if a migration during this run could be lost.
     pub(super) async fn read_exposed_version(&self) -> Result<Option<SchemaVersion>, Stop> {
-        if !self.config.consumer_options.replicates_ddl || self.is_reversal {
+        if !self.config.consumer.replication.replicates_ddl || self.is_reversal {
             return Ok(None);
         }
         let scope = PublishedScope::read(self.config, self.publisher).await?;

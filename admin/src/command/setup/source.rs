@@ -35,7 +35,7 @@ impl SourceSetup<'_> {
         let missing = found.is_none();
         if missing {
             claim.await?;
-            topic::create_with_limits(kafka, limits).await?;
+            topic::create(kafka, limits).await?;
             found = topic::inspect(kafka).await?;
         }
         if let Some(stop) = topic::unfit_for_new(found.as_ref(), kafka, limits) {
@@ -125,15 +125,7 @@ impl SourceSetup<'_> {
         let start = match there {
             true => walbraid_producer::log_start(config, incarnation).await?,
             false => {
-                let options = &self.config.producer_options;
-                walbraid_producer::first_heartbeat_with_options(
-                    config,
-                    options,
-                    incarnation,
-                    timeline,
-                    start,
-                )
-                .await?;
+                walbraid_producer::first_heartbeat(config, incarnation, timeline, start).await?;
                 start
             }
         };

@@ -25,8 +25,8 @@ use super::SetupRun;
 use crate::operator::Operator;
 use crate::operator::shell::ShellProcess;
 use crate::operator::signals::Interrupts;
-use crate::servers::table_sync::copied;
 use crate::servers::published::list_tables;
+use crate::servers::table_sync::copied;
 use crate::servers::{session, stream_slot};
 
 /// How long the publisher may take to drop the slot of a copy that failed.

@@ -3,9 +3,9 @@
 //! Each table gets them in a transaction of its own. Its writers queue behind that transaction's
 //! lock request, so the request gives way quickly and is repeated.
 
-use walbraid_reader::config::Rules;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::{Stop, Table};
+use walbraid_subscriber::config::Rules;
 use walbraid_subscriber::conflicts;
 use walbraid_subscriber::inspect::Published;
 
@@ -29,7 +29,7 @@ WHERE mode = 'ShareUpdateExclusiveLock' AND has_table_privilege(relation, 'UPDAT
 
 /// Starts to track deletes if that is configured. Returns whether it created any triggers.
 pub(super) async fn track_deletes(config: &Config) -> Result<bool, Stop> {
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     if !options.conflicts.any(Rules::tracks_deletes) {
         return Ok(false);
     }

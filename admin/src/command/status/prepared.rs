@@ -11,7 +11,7 @@ use walbraid_producer::inspect;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::lanes::status::{PreparedStatus, PreparedTransaction};
 
-use super::lane::count_millis;
+use super::durations::count_millis;
 use crate::servers::session::{OrStop, Session};
 
 /// How many are told of in the form for people.
@@ -19,7 +19,7 @@ const LINES_MAX: usize = 5;
 
 /// A prepared transaction of the publisher's database.
 #[derive(Debug, Clone)]
-pub struct OnPublisher {
+pub(crate) struct OnPublisher {
     gid: String,
     /// How many transactions began since: what vacuum may not look beyond.
     age_transactions: i64,
@@ -27,7 +27,7 @@ pub struct OnPublisher {
 
 /// Those of one lane.
 #[derive(Debug, Clone, Default)]
-pub struct PreparedSummary {
+pub(crate) struct PreparedSummary {
     pub status: PreparedStatus,
     /// None if the publisher could not be asked.
     pub(super) on_publisher: Option<Vec<OnPublisher>>,

@@ -1,25 +1,22 @@
-//! The state of a whole stream at one moment, and its JSON form.
+//! The state of a whole stream at one moment.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use indicatif::HumanBytes;
-use serde_json::{Value, json};
 use walbraid_producer::log::reader::LaneEnd;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
+use super::durations::describe_lag;
 use super::export::ExportReport;
 use super::failover::FailoverReport;
-use super::lane::{LaneReport, count_millis, describe_lag};
+use super::lane::LaneReport;
 use super::retention::RetentionReport;
 use super::silence::ProducerLag;
 use super::standby::StandbyReport;
-use super::verdict::StreamVerdict;
-use super::{PublisherStatus, SubscriberStatus, table_sync, marks};
-use crate::config::{Config, StreamServers};
-use crate::schema::ddl::reports;
-use crate::schema::ddl::running::RunningSchemaChange;
+use super::{PublisherStatus, SubscriberStatus};
+use crate::config::Config;
 use crate::servers::stream_slot;
 use crate::stream::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
 use crate::stream::pending_clone::AwaitedClone;
@@ -80,7 +77,7 @@ impl StreamReport<'_> {
         }
     }
 
-    fn name_phase(&self) -> Option<&'static str> {
+    pub(super) fn name_phase(&self) -> Option<&'static str> {
         let awaiting = self.awaited_clone.clone().map(StreamPhase::AwaitingClone);
         let stored = self.subscriber.as_ref().map(|one| &one.phase);
         stored.or(awaiting.as_ref()).map(StreamPhase::name)
@@ -141,7 +138,7 @@ impl StreamReport<'_> {
         retention.map_or_else(Vec::new, RetentionReport::list_warnings)
     }
 
-    fn is_catching_up(&self) -> Option<bool> {
+    pub(super) fn is_catching_up(&self) -> Option<bool> {
         Some(self.state.slot.as_ref()?.is_catching_up)
     }
 
@@ -174,45 +171,5 @@ impl StreamReport<'_> {
         let order = order.map_or(String::new(), |order| format!(" in {order} order"));
         let count = self.lanes.len();
         (count > 1).then(|| format!("{count} lanes{order}: {states}"))
-    }
-
-    /// The names are stable.
-    pub fn to_json(&self, render_hint: fn(&str) -> String) -> Value {
-        let (stream, subscriber) = (&self.config.stream, self.subscriber.as_ref());
-        let verdict = StreamVerdict::judge(self);
-        let schema_change = subscriber.and_then(|one| one.schema_change.as_ref());
-        json!({
-            "stream": stream,
-            "servers": StreamServers::of(self.config).to_json(),
-            "health": verdict.health().name(),
-            "problems": Vec::from_iter(verdict.problems.iter().map(|one| one.summarize())),
-            "stage_lag_ms": self.stage_lags_to_json(),
-            "max_lag_ms": count_millis(self.lag_limit),
-            "retained_wal_bytes": self.retained_bytes(),
-            "producer_catching_up": self.is_catching_up(),
-            "schema_map": BTreeMap::from_iter(self.config.schema_map().pairs()),
-            "delay_ms": count_millis(self.config.consumer_options.delay),
-            "order": subscriber.map(|one| one.order.name()),
-            "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
-            "out_of_sync": subscriber.map(|one| marks::json(&one.marks)),
-            "scrub": subscriber.map(|one| one.scrub.to_json()),
-            "tables": subscriber.map(|one| table_sync::tables_json(&one.copies)),
-            "index_builds": subscriber.map(|one| table_sync::indexes_json(&one.copies)),
-            "deferred_statements": subscriber.map(|one| table_sync::statements_json(&one.copies)),
-            "ddl_reports": subscriber.map(|one| reports::to_json(&one.reports)),
-            "drift": self.drift_to_json(),
-            "schema_notes": self.schema_notes_to_json(),
-            "schema_change": schema_change.map(RunningSchemaChange::to_json),
-            "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
-            "failover": self.failover.to_json(),
-            "standby": self.standby.as_ref().map(StandbyReport::to_json),
-            "retention": self.retention.as_ref().map(RetentionReport::to_json),
-            "phase": self.name_phase(),
-            "end": self.ending().map(StreamEnding::to_json),
-            "awaited_clone": self.awaited_clone.as_ref().map(AwaitedClone::to_json),
-            "switch": self.switch().map(|switch| switch.to_json(render_hint)),
-            "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),
-            "not_configured": self.config.sides.omitted().as_slice(),
-        })
     }
 }

@@ -3,8 +3,6 @@
 //! The limits are those of the topic, whatever the configuration says. `readers` finds the readers
 //! and measures their backlogs, and this module judges them.
 
-mod readers;
-
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
@@ -14,15 +12,10 @@ use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::log::topic;
 use walbraid_subscriber::store::lanes::reason::Reason;
 
-use super::lane::count_millis;
-use super::report::StreamReport;
+use super::durations::count_millis;
 use crate::config::Config;
 use crate::servers::startup::refusal::PATIENCE;
 use crate::servers::subscriber::fan_out;
-
-/// The time for measuring all backlogs.
-const SEARCH_TIME: Duration = Duration::from_secs(1);
-const THOROUGH_SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// A reader is at risk from this share of the retention on. `check` allows a delay to use half of
 /// it. The shipped alert has the same limit.
@@ -30,26 +23,26 @@ const WARNING_RATIO: f64 = 0.6;
 
 /// The records that a reader needs. Each value is the largest of all lanes.
 #[derive(Clone, Copy, Debug, Default)]
-struct ReaderBacklog {
-    age: Duration,
+pub(super) struct ReaderBacklog {
+    pub(super) age: Duration,
     /// An estimate before compression. It is measured only if the topic limits its size.
-    bytes: u64,
-    has_gap: bool,
+    pub(super) bytes: u64,
+    pub(super) has_gap: bool,
 }
 
 /// A subscriber, an export or an awaited clone.
-struct TopicReader {
-    name: String,
+pub(super) struct TopicReader {
+    pub(super) name: String,
     /// `None` if it is unknown.
-    backlog: Option<ReaderBacklog>,
+    pub(super) backlog: Option<ReaderBacklog>,
 }
 
 /// The topic's limits, which are negative if there is none, and the readers of a limited topic.
 pub struct RetentionReport {
-    retention_ms: i64,
-    retention_bytes: i64,
-    roster: Option<Vec<Subscriber>>,
-    readers: Vec<TopicReader>,
+    pub(super) retention_ms: i64,
+    pub(super) retention_bytes: i64,
+    pub(super) roster: Option<Vec<Subscriber>>,
+    pub(super) readers: Vec<TopicReader>,
 }
 
 impl RetentionReport {
@@ -74,25 +67,6 @@ impl RetentionReport {
         Some(report)
     }
 
-    pub(super) async fn measure_readers(&mut self, stream: &StreamReport<'_>, is_thorough: bool) {
-        if self.is_limited()
-            && let Ok(ends) = &stream.ends
-        {
-            let survey = readers::ReaderSurvey {
-                stream,
-                ends,
-                limits: self,
-                search_time: if is_thorough {
-                    THOROUGH_SEARCH_TIME
-                } else {
-                    SEARCH_TIME
-                },
-            };
-            let measured = survey.measure_all().await;
-            self.readers = measured;
-        }
-    }
-
     /// Whether the topic deletes records by age or by size.
     pub fn is_limited(&self) -> bool {
         self.retention_ms >= 0 || self.retention_bytes >= 0
@@ -109,7 +83,7 @@ impl RetentionReport {
     }
 
     /// Whether a backlog of unknown size can be reported. It must not seem safe from a size limit.
-    fn is_age_conclusive(&self, backlog: ReaderBacklog) -> bool {
+    pub(super) fn is_age_conclusive(&self, backlog: ReaderBacklog) -> bool {
         self.retention_bytes < 0 || self.rate_age(backlog) >= WARNING_RATIO
     }
 

@@ -33,8 +33,8 @@ const MOMENT: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The age from which on a lane's newest record is old.
-fn old(intervals: &Intervals) -> Duration {
-    OLD.max(Duration::from_millis(intervals.heartbeat_interval_ms) + LATE)
+fn old(heartbeat_interval_ms: u64) -> Duration {
+    OLD.max(Duration::from_millis(heartbeat_interval_ms) + LATE)
 }
 
 /// The producer's part of the lag.
@@ -65,7 +65,10 @@ pub(super) async fn measure_producer(
         Some(watermark) => (measure_age(publisher.now, watermark), WATERMARK_AGE_MAX),
         None if is_running => {
             let age = measure_position_age(config, publisher.now, end).await;
-            (age.unwrap_or(quiet), old(&config.producer.intervals))
+            (
+                age.unwrap_or(quiet),
+                old(config.producer.intervals.heartbeat_interval_ms),
+            )
         }
         None => (quiet, Duration::ZERO),
     };
@@ -73,7 +76,8 @@ pub(super) async fn measure_producer(
     if waited < noise {
         return Some(lag);
     }
-    let is_silent = is_running && waited.min(quiet) >= old(&config.producer.intervals);
+    let is_silent =
+        is_running && waited.min(quiet) >= old(config.producer.intervals.heartbeat_interval_ms);
     if is_silent || is_running && publisher.watermark.is_none() {
         let (is_current, has_written) = watch_lane(config, publisher.lsn, end).await?;
         if is_current {
@@ -94,7 +98,7 @@ async fn measure_position_age(config: &Config, now: SystemTime, end: &LaneEnd) -
         return Some(measure_age(now, read_commit_time(part)?));
     }
     let survey = TopicSurvey {
-        config: &config.consumer,
+        config: &config.consumer.kafka,
         incarnation: envelope.incarnation,
         lane_count: 1,
     };
@@ -121,7 +125,7 @@ async fn watch_lane(config: &Config, wal: Lsn, end: &LaneEnd) -> Option<(bool, b
 pub(super) fn of_topic(intervals: &Intervals, end: &LaneEnd) -> Option<Duration> {
     let age = end.newest.as_ref()?.written_at?.elapsed().ok()?;
     let idle = Duration::from_millis(intervals.heartbeat_idle_interval_ms);
-    (age > idle + old(intervals)).then_some(age)
+    (age > idle + old(intervals.heartbeat_interval_ms)).then_some(age)
 }
 
 #[cfg(test)]
@@ -131,11 +135,7 @@ mod tests {
     #[test]
     fn a_producer_that_is_told_to_write_seldom_is_not_silent() {
         let check = |heartbeat_interval_ms, seconds| {
-            let intervals = Intervals {
-                heartbeat_interval_ms,
-                ..Intervals::default()
-            };
-            assert_eq!(old(&intervals), Duration::from_secs(seconds));
+            assert_eq!(old(heartbeat_interval_ms), Duration::from_secs(seconds));
         };
         check(1_000, 15);
         check(3_600_000, 3_605);

@@ -12,13 +12,14 @@ use tokio::time::timeout;
 use walbraid_reader::log::transactions::survey::TopicSurvey;
 use walbraid_schemas::{Incarnation, Lsn};
 
-use super::lane::{LaneReport, count_millis, describe_time};
+use super::durations::{count_millis, describe_time};
+use super::lane::LaneReport;
 use super::report::StreamReport;
 use super::silence::measure_age;
 use crate::servers::startup::refusal::PATIENCE;
 
 /// The default of `--max-lag`. The shipped alerts have the same limit.
-pub const DEFAULT_LAG_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const DEFAULT_LAG_LIMIT: Duration = Duration::from_secs(60);
 
 /// An upper bound of a lag is replaced by its exact value from here on.
 const BOUND_MAX: Duration = Duration::from_secs(5);
@@ -69,7 +70,7 @@ impl StreamReport<'_> {
 
     fn survey_topic(&self, incarnation: Incarnation) -> TopicSurvey<'_> {
         TopicSurvey {
-            config: &self.config.consumer,
+            config: &self.config.consumer.kafka,
             incarnation,
             lane_count: self.lane_count(),
         }

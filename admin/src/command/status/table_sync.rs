@@ -4,7 +4,7 @@ use indicatif::{DecimalBytes, HumanCount};
 use serde_json::{Value, json};
 use walbraid_consumer::table_sync::{Deferred, Progress, State};
 
-use super::lane::count_millis;
+use super::durations::count_millis;
 use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::text::time::rfc3339;
 

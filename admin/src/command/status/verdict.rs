@@ -10,13 +10,14 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::stops::StoppedLane;
 use walbraid_subscriber::store::switches::SwitchPhase;
 
+use super::durations::describe_time;
 use super::export::ExportReport;
-use super::lane::{LaneReport, describe_time};
+use super::lane::LaneReport;
 use super::report::StreamReport;
 use crate::command::status::health::StreamHealth;
 use crate::schema::drift::DRIFT_HINT;
-use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::subscriber::delay::describe_delay;
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::write_watch;
 use crate::stream::stream_state::StreamAnswer;
 use crate::text::count_of;
@@ -63,7 +64,7 @@ impl ProblemKind {
 }
 
 /// One reason why a stream is not known to be healthy.
-pub struct StreamProblem {
+pub(crate) struct StreamProblem {
     kind: ProblemKind,
     /// Such as "lane 0 is stopped".
     pub title: String,
@@ -130,8 +131,8 @@ impl StreamVerdict {
         }
         verdict.judge_servers(report);
         verdict.judge_lags(report);
-        if report.config.consumer_options.is_delayed() {
-            let delay = describe_delay(report.config.consumer_options.delay);
+        if report.config.consumer.replication.is_delayed() {
+            let delay = describe_delay(report.config.consumer.replication.delay);
             verdict.remarks.push(format!("delayed by {delay}"));
         }
         verdict.judge_tables(report);

@@ -7,12 +7,12 @@ use walbraid_schemas::Stop;
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::capture::{
     CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, select_other_streams,
 };
 use crate::servers::script::run_script;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 use crate::text::printable;
 
 /// The stream's own slot must be gone. A switch prints no statements for an administrator.

@@ -32,7 +32,10 @@ pub(super) async fn refuse_consumed_elsewhere(
 ) -> Result<(), Stop> {
     let mut config = config.clone();
     config.producer.kafka.topic.clone_from(&stream.topic);
-    let (roster, group) = (fan_out::roster(&config), config.consumer.group_id());
+    let (roster, group) = (
+        fan_out::roster(&config),
+        config.consumer.kafka.group_id.clone(),
+    );
     let timeout = config.consumer.kafka.properties.get("session.timeout.ms");
     let timeout_ms = timeout.and_then(|value| value.parse::<u32>().ok());
     let timeout_ms = timeout_ms.map_or(SESSION_TIMEOUT_MS, u64::from);

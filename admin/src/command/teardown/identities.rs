@@ -8,10 +8,10 @@ use walbraid_schemas::sql::quote::identifier;
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::script::locks::{self, TableLock};
 use crate::servers::script::text_array;
 use crate::servers::session::{self, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 /// The tables on which walbraid has set FULL, with their former identities. That is NULL if the
 /// table has a key: an export on the subscriber may need FULL, and the undo would not know that.

@@ -7,9 +7,9 @@ use super::report::TeardownReport;
 use super::shared::name_member;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::write_watch::slot::NAME_PREFIX;
 use crate::stream::lifecycle::read_stored_phase;
 use crate::text::printable;
@@ -28,7 +28,7 @@ pub(super) async fn note_readers(
 ) -> Result<(), Stop> {
     let rows = subscriber.fetch_all(READING_SLOTS, &[&NAME_PREFIX]).await?;
     if rows.is_empty()
-        || config.consumer_options.may_be_two_way()
+        || config.consumer.replication.may_be_two_way()
         || read_stored_phase(config, subscriber).await?.is_fenced()
     {
         return Ok(());

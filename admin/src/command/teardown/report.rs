@@ -6,10 +6,10 @@ use walbraid_producer::source::publication;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::keyless;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::{OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 const SUBJECT_LINES_MAX: usize = 8;
 pub(super) const NO_DELETION: &str = "Kafka does not allow deleting the stream's topics";

@@ -9,9 +9,9 @@ use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::{list, side_topics};
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out::{self, FIRST};
+use crate::servers::table_sync::copy_targets::{list, side_topics};
 use crate::stream::export::roster_id;
 use crate::text::printable;
 
@@ -76,7 +76,11 @@ impl StreamSharing {
         if self.is_forced {
             return Ok(());
         }
-        fan_out::refuse_other_group(&self.roster, &self.id, &self.config.consumer.group_id())
+        fan_out::refuse_other_group(
+            &self.roster,
+            &self.id,
+            &self.config.consumer.kafka.group_id.clone(),
+        )
     }
 
     /// The export of this configuration leaves with the last subscriber, unless it is kept.
@@ -132,7 +136,7 @@ impl StreamSharing {
         let Some(mut entry) = self.roster.iter().find(|one| one.id == self.id).cloned() else {
             return Ok(());
         };
-        let group = self.config.consumer.group_id();
+        let group = self.config.consumer.kafka.group_id.clone();
         let topics = side_topics(&self.config);
         if has_copied(subscriber, stream).await? && topics.exist().await? {
             let mut control = Control::open(&topics, stream.incarnation).await?;
@@ -175,7 +179,7 @@ impl StreamSharing {
     ) -> Result<(), Stop> {
         let topics = side_topics(&self.config);
         let roster = fan_out::roster(&self.config);
-        let mut are_ours = self.config.consumer_options.snapshot.initial
+        let mut are_ours = self.config.consumer.replication.snapshot.initial
             || self.config.export.is_some()
             || !self.roster.is_empty();
         if let Some(subscriber) = subscriber.filter(|_| !are_ours) {

@@ -30,7 +30,7 @@ WHERE pronamespace = 'walbraid'::regnamespace AND relnamespace <> pronamespace L
 /// Returns whether it dropped the schema. Does nothing while the database has a stream. If it
 /// remembers an ended one, only the triggers go.
 pub(super) async fn drop_schema(subscriber: &Session) -> Result<bool, Stop> {
-    if schema::version(subscriber).await?.is_none() {
+    if !schema::is_installed(subscriber).await? {
         return Ok(schema::remove(subscriber).await?);
     }
     let drops = change_tables(

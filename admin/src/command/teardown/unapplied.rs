@@ -17,9 +17,9 @@ use super::{OnLoss, way_back};
 use crate::config::Config;
 use crate::operator;
 use crate::operator::options::TeardownArgs;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::table_sync::copy_targets::list;
 use crate::stream::stream_state::{BacklogFinding, SlotState};
 use crate::text::append_sentence;
 
@@ -227,7 +227,8 @@ fn warn_of_losses(losses: &str) {
 /// In a mesh, marks the tables of a stream that may not have drained, for the other streams.
 pub(super) async fn mark_tables(config: &Config, subscriber: &Session) -> Result<(), Stop> {
     let stream = &config.stream;
-    let marked = table_sync::mark_undrained(subscriber, stream, &config.consumer_options).await?;
+    let marked =
+        table_sync::mark_undrained(subscriber, stream, &config.consumer.replication).await?;
     if let count @ 1.. = marked.len() {
         tracing::warn!(
             event = "stream_not_drained",

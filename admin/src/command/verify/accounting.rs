@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use walbraid_consumer::table_sync::is_plain_expression;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::extensions;
 

@@ -7,11 +7,10 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_subscriber::store::queries;
-use walbraid_subscriber::store::schema::UPGRADE_HINT;
 use walbraid_subscriber::store::streams::Stream;
 use walbraid_wire::ConnectOptions;
 
@@ -61,7 +60,7 @@ const LOCKED: AlignmentAbort =
     AlignmentAbort::Retry("Another session has locked the table on the subscriber.");
 
 /// All sessions of a run.
-pub struct ServerPair<'a> {
+pub(crate) struct ServerPair<'a> {
     pub config: &'a Config,
     pub options: &'a VerifyArgs,
     stream: Stream,
@@ -97,10 +96,6 @@ impl<'a> ServerPair<'a> {
             VerifySide::connect("subscriber", &to_subscriber, options.jobs),
         )?;
         let stream = lifecycle::require_stream(config, &control, StreamCommand::Inspect).await?;
-        if !hold::is_available(&control).await.or_stop("subscriber")? {
-            let message = "cannot verify: schema \"walbraid\" is out of date";
-            return Err(Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT));
-        }
         let may_hold = queries::may_update_lanes(&control).await;
         if !may_hold.or_stop("subscriber")? {
             let message = "cannot pause the consumer without UPDATE on walbraid.lanes";
@@ -125,7 +120,7 @@ impl<'a> ServerPair<'a> {
     }
 
     pub(super) fn may_be_two_way(&self) -> bool {
-        self.config.consumer_options.may_be_two_way()
+        self.config.consumer.replication.may_be_two_way()
     }
 
     pub fn sides(&self) -> [&VerifySide; 2] {

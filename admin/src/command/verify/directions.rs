@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use walbraid_consumer::table_sync::PeerBarrier;
 use walbraid_producer::inspect;
-use walbraid_reader::config::Rules;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::Rules;
 use walbraid_subscriber::store::lanes::peers;
 use walbraid_subscriber::store::tracking::feedback;
 
@@ -32,7 +32,7 @@ impl OtherDirections {
         }
         let node = feedback::read_local_node(&pair.control).await;
         let node = node.or_stop("subscriber")?;
-        let conflicts = &pair.config.consumer_options.conflicts;
+        let conflicts = &pair.config.consumer.replication.conflicts;
         if node.exchanges_reports && conflicts.any(Rules::tracks_deletes) {
             return Ok(Self::Reported);
         }

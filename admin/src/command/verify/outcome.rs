@@ -49,7 +49,7 @@ pub struct VerifyOutcome {
     pub(super) is_optional: bool,
     pub error: Option<Stop>,
     /// The error is that the stream does not carry all its rows.
-    pub is_gap: bool,
+    pub(crate) is_gap: bool,
 }
 
 impl VerifyOutcome {

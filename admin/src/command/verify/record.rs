@@ -45,8 +45,7 @@ pub(super) async fn mark_different(
             sql.run("BEGIN; SET LOCAL synchronous_commit = local")
                 .await?;
             tables::restart_table(sql, stream, &plan.name, DifferenceCounts::NONE).await?;
-            marks::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn))
-                .await?;
+            marks::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn)).await?;
             sql.run("COMMIT").await?;
             outcome.is_marked = true;
         }
@@ -64,11 +63,7 @@ pub(super) async fn clear_marks(
     let stream = &pair.config.stream;
     let mut marks = marks::read(sql, stream).await?;
     marks.retain(|mark| mark.kind() == MarkCause::Different);
-    let mut records = if scrubs::is_available(sql).await? {
-        tables::read(sql, stream).await?
-    } else {
-        Default::default()
-    };
+    let mut records = tables::read(sql, stream).await?;
     records.retain(|_, one| one.accepted != DifferenceCounts::NONE);
     for outcome in outcomes {
         let Some(plan) = &outcome.plan else {
@@ -110,7 +105,6 @@ pub(super) async fn store_time(
     if pair.options.tables.is_empty()
         && omitted.len() < outcomes.len()
         && outcomes.iter().all(|one| one.status != VerifyStatus::Error)
-        && scrubs::is_available(&pair.control).await?
     {
         scrubs::store_coverage(
             &pair.control,

@@ -5,9 +5,9 @@
 //! transactions on top of the repaired rows.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use walbraid_reader::config::{ConflictType, Resolution};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::{ConflictType, Resolution};
 
 use super::align::ServerPair;
 use super::compare::{DifferenceKind, RowDifference};
@@ -68,7 +68,7 @@ fn refuse_unsafe(pair: &ServerPair<'_>, plan: &ComparisonPlan) -> Result<(), Sto
         let hint = "Use ALTER TABLE … ENABLE RULE, so that it fires for other sessions only.";
         return Err(Stop::new(StopKind::SubscriberShape, message).hint(hint));
     }
-    let conflicts = &pair.config.consumer_options.conflicts;
+    let conflicts = &pair.config.consumer.replication.conflicts;
     let rules = conflicts.rules_for(&name.schema, &name.name);
     let keeps_local = |conflict: &ConflictType| {
         let chosen = rules.chosen(*conflict);

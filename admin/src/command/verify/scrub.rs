@@ -96,7 +96,7 @@ impl ScrubMonitor<'_> {
         let subscriber = session::subscriber(config, APPLICATION).await?;
         subscriber.run(super::align::CONTROL).await?;
         if began >= self.due_at
-            && scrubs::is_available(&subscriber).await?
+            && walbraid_subscriber::store::schema::is_installed(&subscriber).await?
             && let Some(record) = scrubs::claim_slice(&subscriber, &config.stream, LEASE).await?
         {
             let end = timeout(LEASE, Box::pin(self.run_slice(&subscriber, &record))).await;
@@ -183,9 +183,9 @@ async fn find_rest_reason(
 ) -> Result<Option<&'static str>, Stop> {
     Ok(Some(if !config.sides.publisher {
         "rows are not compared, because the consumer has no \"publisher.url\""
-    } else if config.consumer_options.is_delayed() {
+    } else if config.consumer.replication.is_delayed() {
         "the rows of a delayed subscriber are not compared"
-    } else if config.consumer_options.may_be_two_way() {
+    } else if config.consumer.replication.may_be_two_way() {
         "the rows of a two-way stream are not compared"
     } else if scrubs::read(subscriber, &config.stream).await?.is_cut_over {
         "the stream was cut over; if the applications did not move, run setup again"
@@ -204,7 +204,7 @@ async fn find_rest_reason(
 /// The copy of an excluded table is never finished.
 async fn is_copying(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
     let copies = read_unready_progress(subscriber, &config.stream).await?;
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     Ok(copies
         .iter()
         .any(|one| !options.excludes(&one.table.schema, &one.table.name)))

@@ -3,8 +3,8 @@
 //! Such a table is still compared. Its tolerance matters only once its rows differ.
 
 use walbraid_consumer::table_sync::{OtherWriter, OtherWriters, is_plain_expression};
-use walbraid_reader::config::Rules;
 use walbraid_schemas::Stop;
+use walbraid_subscriber::config::Rules;
 use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use super::align::ServerPair;
@@ -56,7 +56,7 @@ impl RowTolerance {
         if !published.publishes("TRUNCATE") {
             return Self::new(DifferenceCounts::EXTRA, "its publication omits TRUNCATE");
         }
-        let writer = writers.find(&plan.name, &pair.config.consumer_options);
+        let writer = writers.find(&plan.name, &pair.config.consumer.replication);
         if let Some(writer) = writer.filter(OtherWriter::is_replicated) {
             return Self::new(DifferenceCounts::EXTRA, writer);
         }
@@ -72,7 +72,7 @@ impl RowTolerance {
         plan: &ComparisonPlan,
         writers: &OtherWriters,
     ) -> Result<Self, Stop> {
-        let conflicts = &pair.config.consumer_options.conflicts;
+        let conflicts = &pair.config.consumer.replication.conflicts;
         if conflicts.rules_for(&plan.name.schema, &plan.name.name) != Rules::default() {
             return Ok(Self::new(DifferenceCounts::ALL, OtherWriter::ConflictRules));
         }

@@ -14,9 +14,9 @@ use super::backlog_meter::BacklogMeter;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::operator::{Operator, ProgressDisplay};
-use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::startup::refusal;
 use crate::servers::subscriber::{marks, progress};
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::stream::export::{
     describe_end, describe_marks, describe_stop, list_tables, require_state,
 };

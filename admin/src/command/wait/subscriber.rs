@@ -21,11 +21,11 @@ use super::table_sync::{self, CopyWait, PendingCopies};
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::schema::ddl::running::RunningSchemaChange;
-use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::session::{self, Session};
 use crate::servers::startup::refusal::{self, PATIENCE};
 use crate::servers::stream_slot;
 use crate::servers::subscriber::progress;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::stream::lifecycle::{self, StreamCommand};
 use crate::stream::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
 

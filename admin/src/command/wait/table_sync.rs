@@ -17,11 +17,11 @@ use walbraid_subscriber::store::table_sync::count_requested;
 
 use super::OLD_STOP_MS;
 use crate::config::Config;
-use crate::servers::table_sync::copy_progress::{CopyProgress, describe_state};
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
 use crate::servers::startup::refusal;
 use crate::servers::subscriber::marks;
+use crate::servers::table_sync::copy_progress::{CopyProgress, describe_state};
+use crate::servers::table_sync::copy_targets::list;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The last statements usually end soon after the last copy, so a few polls come sooner.
@@ -66,14 +66,11 @@ pub(super) struct CopyWait<'a> {
 
 /// The publisher's tables, if changes to them cause copies.
 pub(super) async fn inventory(config: &Config) -> Result<Option<Inventory>, Stop> {
-    if !config.consumer_options.snapshot.initial {
+    if !config.consumer.replication.snapshot.initial {
         return Ok(None);
     }
     let publications = &config.producer.publisher.publications;
-    Ok(
-        Some(marks::inventory(config).await?)
-            .filter(|now| now.has_publications(publications)),
-    )
+    Ok(Some(marks::inventory(config).await?).filter(|now| now.has_publications(publications)))
 }
 
 impl PendingCopies {
@@ -86,11 +83,7 @@ impl PendingCopies {
         let read = async {
             let progress = CopyProgress::read(subscriber, &config.stream).await.ok()?;
             let marks = marks::collect(config, subscriber, inventory, Duration::ZERO).await;
-            Some(Self::describe(
-                config,
-                &progress,
-                marks.ok().flatten().unwrap_or_default(),
-            ))
+            Some(Self::describe(config, &progress, marks.unwrap_or_default()))
         };
         let found = tokio::time::timeout(refusal::PATIENCE, read).await;
         found.ok().flatten().unwrap_or_default()
@@ -98,7 +91,7 @@ impl PendingCopies {
 
     fn describe(config: &Config, progress: &CopyProgress, mut marks: Vec<Mark>) -> Self {
         let is_due =
-            |mark: &Mark| table_sync::is_copied_automatically(mark, &config.consumer_options);
+            |mark: &Mark| table_sync::is_copied_automatically(mark, &config.consumer.replication);
         let unfinished = progress.unfinished();
         let mut tables = BTreeSet::from_iter(unfinished.iter().map(|one| &one.table));
         // The first copy of a table has a mark, which says nothing more than the copy does.
@@ -192,14 +185,13 @@ impl<'a> CopyWait<'a> {
     }
 
     async fn is_copy_coming(&self, subscriber: &Session) -> Result<bool, Failure> {
-        let (stream, options) = (&self.config.stream, &self.config.consumer_options);
+        let (stream, options) = (&self.config.stream, &self.config.consumer.replication);
         let is_recent = self
             .reached_at
             .is_some_and(|at| at.elapsed() < CATALOG_DELAY_MAX);
         if let Some(inventory) = self.inventory.filter(|_| is_recent) {
             let marks =
-                walbraid_subscriber::marks::pending(subscriber, stream, inventory, options)
-                    .await?;
+                walbraid_subscriber::marks::pending(subscriber, stream, inventory, options).await?;
             if marks
                 .iter()
                 .any(|mark| table_sync::is_copied_automatically(mark, options))

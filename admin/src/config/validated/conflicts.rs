@@ -3,14 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use walbraid_reader::config::{ConflictType, Conflicts, Pattern, Resolution, Rules};
+use walbraid_schemas::sql::pattern::Pattern;
+use walbraid_subscriber::config::{ConflictType, Conflicts, Resolution, Rules};
 
 use super::ConfigValidator;
 use crate::config::key;
 
 pub(super) fn settings(check: &mut ConfigValidator) -> Conflicts {
-    let mut settings = Conflicts::default();
-    settings.rules = rules(check, "conflicts", Rules::default());
+    let mut settings = Conflicts {
+        rules: rules(check, "conflicts", Rules::default()),
+        tables: Vec::new(),
+        feedback_slots: check.list("conflicts.feedback_slots"),
+        max_retention: Duration::from_millis(check.number("conflicts.max_retention")),
+        max_clock_skew: Duration::from_millis(check.number("conflicts.max_clock_skew")),
+        log_retention: Duration::from_millis(check.number("conflicts.log_retention")),
+        log_rows_max: check.number("conflicts.log_rows_max"),
+    };
     let overrides = check.entries.keys();
     let patterns: BTreeMap<String, String> = overrides
         .filter_map(|name| Some((key::table_override(name)?.0.to_owned(), name.clone())))
@@ -28,11 +36,6 @@ pub(super) fn settings(check: &mut ConfigValidator) -> Conflicts {
             }
         }
     }
-    settings.feedback_slots = check.list("conflicts.feedback_slots");
-    settings.max_retention = Duration::from_millis(check.number("conflicts.max_retention"));
-    settings.max_clock_skew = Duration::from_millis(check.number("conflicts.max_clock_skew"));
-    settings.log_retention = Duration::from_millis(check.number("conflicts.log_retention"));
-    settings.log_rows_max = check.number("conflicts.log_rows_max");
     settings
 }
 

@@ -29,23 +29,30 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
         .entries
         .keys()
         .find(|key| key.starts_with("export."))?;
-    let mut export = ExportConfig::new(config.consumer.clone(), read_events(check));
-    export.source_options = config.consumer_options.clone();
-    export.has_subscriber = config.sides.subscriber;
-    export.producer_properties = config.producer.kafka.properties.clone();
-    export.replication_factor = config.producer.kafka.replication_factor;
-    export.include_tables = check.patterns("export.include_tables", Pattern::of_tables);
-    export.exclude_tables = check.patterns("export.exclude_tables", Pattern::of_tables);
-    export.wants_whole_rows = check.given(WHOLE_ROWS).then(|| check.flag(WHOLE_ROWS));
-    export.exports_existing_rows = check.text("export.snapshot") == "initial";
-    export.start_lsn = read_start(check, export.exports_existing_rows);
-    export.group_id = check.optional("export.group_id");
-    export.waits_on_error = check.text("export.on_error") == "wait";
-    export.exports_again_on_rewrite = check.text("export.on_rewrite") == "again";
-    export.partitions = check.number("export.partitions");
-    export.message_bytes_max = check.number("export.message_bytes_max");
-    export.commit_interval = Duration::from_millis(check.number("export.commit_interval_ms"));
-    export.transaction_timeout = Duration::from_millis(check.number(TIMEOUT));
+    let exports_existing_rows = check.text("export.snapshot") == "initial";
+    let mut export = ExportConfig {
+        stream: config.stream.clone(),
+        kafka: config.consumer.kafka.clone(),
+        snapshot: config.producer.snapshot.clone(),
+        shutdown_timeout_ms: config.consumer.shutdown_timeout_ms,
+        producer_properties: config.producer.kafka.properties.clone(),
+        events: read_events(check),
+        include_tables: check.patterns("export.include_tables", Pattern::of_tables),
+        exclude_tables: check.patterns("export.exclude_tables", Pattern::of_tables),
+        wants_whole_rows: check.given(WHOLE_ROWS).then(|| check.flag(WHOLE_ROWS)),
+        exports_existing_rows,
+        start_lsn: read_start(check, exports_existing_rows),
+        group_id: check.optional("export.group_id"),
+        partitions: check.number("export.partitions"),
+        message_bytes_max: check.number("export.message_bytes_max"),
+        commit_interval: Duration::from_millis(check.number("export.commit_interval_ms")),
+        transaction_timeout: Duration::from_millis(check.number(TIMEOUT)),
+        waits_on_error: check.text("export.on_error") == "wait",
+        exports_again_on_rewrite: check.text("export.on_rewrite") == "again",
+        fallback_topic: check.optional("export.outbox_fallback_topic"),
+        routed_topics_max: check.number("export.outbox_topics_max"),
+        has_subscriber: config.sides.subscriber,
+    };
     if export.transaction_timeout < export.commit_interval * 20 {
         let message =
             format!("\"{TIMEOUT}\" must be at least 20 times \"export.commit_interval_ms\"");
@@ -208,7 +215,7 @@ mod tests {
             "export.start_lsn=4294967297",
         ];
         let config = read(&settings, ServerSides::BOTH.or_export()).unwrap();
-        assert!(config.producer_options.serves_export);
+        assert!(config.producer.serves_export);
         assert_eq!(config.lone_export().unwrap().start_lsn, "1/1".parse().ok());
         for (settings, needs) in [
             (&settings[..], ServerSides::BOTH),

@@ -1,8 +1,7 @@
 //! Validates the `[registry]` section, which only an Avro export needs.
 
 use walbraid_kafka::auth::{Oidc, Secret, TokenSource};
-use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
-use walbraid_schemas::process::registry::Registry;
+use walbraid_kafka::registry::{RegistryClient, RegistryConfig};
 use walbraid_schemas::Stop;
 
 use super::{Config, ConfigValidator};
@@ -35,13 +34,12 @@ const REQUIRES: &[(&str, &[&str])] = &[
 
 impl Config {
     pub(crate) fn has_registry(&self) -> bool {
-        !self.producer.registry.urls.is_empty()
+        !self.producer.kafka.registry.urls.is_empty()
     }
 
     /// A client for the subjects of `topic`, if a registry is configured.
     pub fn registry(&self, topic: &str) -> Result<Option<RegistryClient>, Stop> {
-        let options = &self.producer_options.registry;
-        RegistryClient::open_optional(&self.producer.registry, options, topic)
+        RegistryClient::open_optional(&self.producer.kafka.registry, topic)
     }
 
     /// Checks that the registry, if there is one, responds and accepts the credentials.
@@ -72,8 +70,7 @@ fn refuse_missing_url(check: &mut ConfigValidator) {
     }
 }
 
-/// The addresses, of which there may be none, and basic authentication.
-pub(super) fn connection(check: &mut ConfigValidator) -> Registry {
+pub(super) fn read_section(check: &mut ConfigValidator) -> RegistryConfig {
     if !check.given(URL) {
         refuse_missing_url(check);
     }
@@ -86,40 +83,37 @@ pub(super) fn connection(check: &mut ConfigValidator) -> Registry {
         let message = "\"registry.username\" and \"registry.password\" must be set together";
         check.refuse(None, message.to_owned(), None);
     }
-    Registry {
+    combinations(check);
+    let mut config = RegistryConfig {
         urls,
         user,
         password: check.optional("registry.password"),
         ca_file: check.optional("registry.ca_file").map(Into::into),
         timeout_ms: check.number("registry.timeout_ms"),
-    }
-}
-
-/// The other authentication methods and the context.
-pub(super) fn options(check: &mut ConfigValidator) -> RegistryOptions {
-    combinations(check);
-    let mut options = RegistryOptions::default();
-    options.password_file = check.optional("registry.password_file").map(Into::into);
-    options.cert_file = check.optional("registry.cert_file").map(Into::into);
-    options.key_file = check.optional("registry.key_file").map(Into::into);
-    options.context = check.optional("registry.context");
-    options.token = secret(check, "registry.token")
-        .map(TokenSource::Given)
-        .or_else(|| {
-            check
-                .optional("registry.token_command")
-                .map(TokenSource::Command)
-        })
-        .or_else(|| oidc(check).map(TokenSource::Oidc));
+        password_file: check.optional("registry.password_file").map(Into::into),
+        cert_file: check.optional("registry.cert_file").map(Into::into),
+        key_file: check.optional("registry.key_file").map(Into::into),
+        context: check.optional("registry.context"),
+        token: secret(check, "registry.token")
+            .map(TokenSource::Given)
+            .or_else(|| {
+                check
+                    .optional("registry.token_command")
+                    .map(TokenSource::Command)
+            })
+            .or_else(|| oidc(check).map(TokenSource::Oidc)),
+        requires_error_codes: false,
+        headers: Default::default(),
+    };
     if !check
         .list("registry.headers")
         .iter()
-        .all(|line| options.add_header(line))
+        .all(|line| config.add_header(line))
     {
         let message = "each entry of \"registry.headers\" must have the form \"Name: value\"";
         check.refuse(Some("registry.headers"), message.to_owned(), None);
     }
-    options
+    config
 }
 
 fn oidc(check: &mut ConfigValidator) -> Option<Oidc> {

@@ -1,14 +1,18 @@
 //! The keys that route transactions to lanes.
 
+use std::collections::BTreeMap;
+
 use walbraid_producer::config::Routing;
 
 use super::ConfigValidator;
 
 const TABLE_KEYS: &str = "lanes.table_keys";
 
-pub(super) fn options(check: &mut ConfigValidator) -> Routing {
-    let mut routing = Routing::default();
-    routing.key = check.text("lanes.key");
+pub(super) fn read_routing(check: &mut ConfigValidator) -> Routing {
+    let mut routing = Routing {
+        key: check.text("lanes.key"),
+        table_keys: BTreeMap::new(),
+    };
     for entry in check.list(TABLE_KEYS) {
         let pair = entry.rsplit_once('=');
         let problem = match pair.map(|(table, column)| (table.trim(), column.trim())) {

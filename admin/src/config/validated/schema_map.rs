@@ -1,7 +1,7 @@
 //! Validates `subscriber.schemas`.
 
-use walbraid_reader::config::Options;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_subscriber::config::ReplicationSettings;
 
 use super::{Config, ConfigValidator};
 
@@ -10,11 +10,11 @@ const KEY: &str = "subscriber.schemas";
 impl Config {
     /// The subscriber's names for the publisher's schemas.
     pub fn schema_map(&self) -> &SchemaMap {
-        &self.consumer_options.schema_map
+        &self.consumer.replication.schema_map
     }
 }
 
-pub(super) fn read_map(check: &mut ConfigValidator, options: &Options) -> SchemaMap {
+pub(super) fn read_map(check: &mut ConfigValidator, options: &ReplicationSettings) -> SchemaMap {
     let map = SchemaMap::parse(&check.list(KEY)).unwrap_or_else(|error| {
         let message = format!("key \"{KEY}\": {error}");
         check.refuse(Some(KEY), message, Some(error.hint()));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use walbraid_reader::config::Options;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_wire::{ConnectOptions, Environment};
 
 use super::ConfigValidator;
@@ -15,7 +15,7 @@ pub(super) fn attach(
     check: &mut ConfigValidator,
     primary: ConnectOptions,
     surroundings: &Environment,
-    consumer: &Options,
+    consumer: &ReplicationSettings,
 ) -> ConnectOptions {
     if !check.sides.publisher {
         return primary;
@@ -37,7 +37,7 @@ pub(super) fn attach(
 }
 
 /// Refuses the keys that rule out a slot on the standby.
-fn refuse_slot(check: &mut ConfigValidator, consumer: &Options) {
+fn refuse_slot(check: &mut ConfigValidator, consumer: &ReplicationSettings) {
     for (is_refused, problem, hint) in [
         (
             !check.given(URL),

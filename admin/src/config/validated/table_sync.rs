@@ -5,13 +5,13 @@ use walbraid_schemas::table_sync::settings::SnapshotSettings;
 use super::ConfigValidator;
 
 pub(super) fn settings(check: &mut ConfigValidator) -> SnapshotSettings {
-    let mut settings = SnapshotSettings::default();
-    settings.initial = check.text("snapshot.mode") != "never";
-    settings.workers = check.number("snapshot.workers");
-    settings.max_bytes_per_second = check.number("snapshot.max_bytes_per_second");
-    settings.partitions = check.number("snapshot.partitions");
-    settings.retention_ms = check.number("snapshot.retention_ms");
-    settings
+    SnapshotSettings {
+        initial: check.text("snapshot.mode") != "never",
+        workers: check.number("snapshot.workers"),
+        max_bytes_per_second: check.number("snapshot.max_bytes_per_second"),
+        partitions: check.number("snapshot.partitions"),
+        retention_ms: check.number("snapshot.retention_ms"),
+    }
 }
 
 /// Whether `setup` requests a copy of every table.

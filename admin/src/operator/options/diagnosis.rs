@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use walbraid_reader::config::Pattern;
 use walbraid_schemas::Table;
+use walbraid_schemas::sql::pattern::Pattern;
 
 use super::{at_most, number, seconds};
 
@@ -99,7 +99,7 @@ pub struct CutoverArgs {
     /// Continues the export that FILE configures on the new server, and writes its configuration
     /// beside FILE; may be repeated
     #[arg(long = "move-export", value_name = "FILE")]
-    pub moved_exports: Vec<PathBuf>,
+    pub(crate) moved_exports: Vec<PathBuf>,
     /// The configuration file of the stream.
     #[arg(skip)]
     pub config_file: PathBuf,
@@ -119,7 +119,7 @@ pub struct CutoverArgs {
 
 /// A kind of reason for which `cutover` or `promote` refuses to call a switch safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum ObstacleKind {
+pub(crate) enum ObstacleKind {
     Schema,
     Deferred,
     Index,

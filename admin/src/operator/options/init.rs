@@ -30,17 +30,17 @@ pub struct InitArgs {
     pub(crate) translated: ConfigDraft,
     /// With a goal, does not replicate schema changes
     #[arg(long, requires = "purpose", conflicts_with = "print_sql")]
-    pub no_ddl: bool,
+    pub(crate) no_ddl: bool,
     /// With a goal, does not replicate sequences
     #[arg(long, requires = "goals", conflicts_with = "print_sql")]
-    pub no_sequences: bool,
+    pub(crate) no_sequences: bool,
     /// For a migration, omits the privileges that cutover --reverse needs
     #[arg(long, requires = "goals")]
-    pub no_reverse: bool,
+    pub(crate) no_reverse: bool,
     /// For an export, sets REPLICA IDENTITY FULL on the exported tables, so that each event has
     /// the whole old and new row
     #[arg(long, requires = "purpose", conflicts_with = "print_sql")]
-    pub whole_rows: bool,
+    pub(crate) whole_rows: bool,
     /// The subscriber will be a clone of the publisher, for setup --from-clone
     #[arg(long = "clone")]
     pub is_clone: bool,
@@ -109,7 +109,7 @@ pub struct InitArgs {
 
 /// The output of `init --print-kafka`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum KafkaListFormat {
+pub(crate) enum KafkaListFormat {
     /// A shell script with kafka-topics.sh and kafka-acls.sh
     Commands,
     /// Resources for Strimzi's operators

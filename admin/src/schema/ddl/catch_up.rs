@@ -18,9 +18,6 @@ use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
-/// The first version of the subscriber's schema `walbraid` that can replicate DDL.
-pub(crate) const DDL_SCHEMA_VERSION: i32 = 5;
-
 const POLL: Duration = Duration::from_millis(100);
 /// Each poll plans several queries on a busy subscriber, so a long wait adds a pause up to this.
 const EXTRA_PAUSE_MAX: Duration = Duration::from_millis(400);
@@ -45,7 +42,7 @@ pub(crate) struct SettledComparison {
 
 impl SettledComparison {
     /// `None` if a running stream does not catch up within `timeout`, which limits each wait. The
-    /// stream must be set up, with [`DDL_SCHEMA_VERSION`].
+    /// stream must be set up.
     pub(crate) async fn make(
         config: &Config,
         servers: &mut SchemaComparer,

@@ -15,19 +15,19 @@ use walbraid_catalog::{DifferenceKind, ObjectKind, SchemaDifference};
 use walbraid_consumer::table_sync;
 use walbraid_producer::inspect;
 use walbraid_reader::error::Failure;
+use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{LinkKind, Lsn, Stop};
 use walbraid_subscriber::hold;
-use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::catch_up::{catch_up, read_last_change};
 use crate::config::Config;
 use crate::schema::schema_diff::DifferenceWatcher;
-use crate::servers::table_sync::copy_progress::CopyProgress;
-use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::marks;
+use crate::servers::table_sync::copy_progress::CopyProgress;
+use crate::servers::table_sync::copy_targets::{count, list};
 use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::text::count_of;
 
@@ -48,7 +48,7 @@ JOIN pg_namespace n ON n.oid = c.relnamespace WHERE NOT i.indisvalid";
 
 /// The work that the stream will do by itself. Failed work is not part of it.
 #[derive(Default)]
-pub struct PendingWork {
+pub(crate) struct PendingWork {
     /// The servers may have been read on different sides of a schema change.
     pub(crate) has_schema_changes: bool,
     /// The stream was seen to apply everything that the publisher had committed.
@@ -72,7 +72,7 @@ impl PendingProbe {
     /// If the stream's state cannot be read, nothing is pending. Other checks report that.
     pub async fn start(config: &Config, subscriber: &Session) -> Self {
         let (mut work, mut last_change) = (PendingWork::default(), None);
-        if config.consumer_options.replicates_ddl {
+        if config.consumer.replication.replicates_ddl {
             last_change = read_last_change(config, subscriber).await.ok();
         }
         work.add_copies(config, subscriber).await;
@@ -130,7 +130,7 @@ impl PendingWork {
         };
         for mark in marks.unwrap_or_default() {
             let mut failing = progress.tables.iter().filter(|one| one.error.is_some());
-            if table_sync::is_copied_automatically(&mark, &config.consumer_options)
+            if table_sync::is_copied_automatically(&mark, &config.consumer.replication)
                 && failing.all(|one| one.table != mark.table)
             {
                 self.tables.insert(mark.table.to_string());
@@ -229,8 +229,8 @@ pub async fn watch_differences(
 
 /// Gives a running stream some time to apply the schema changes that were committed so far.
 pub async fn await_schema_changes(config: &Config, application: &str, timeout: Duration) {
-    if config.consumer_options.replicates_ddl
-        && !config.consumer_options.is_delayed()
+    if config.consumer.replication.replicates_ddl
+        && !config.consumer.replication.is_delayed()
         && let Ok(publisher) = session::primary(config, application).await
         && let Ok(subscriber) = session::subscriber(config, application).await
     {
@@ -303,9 +303,12 @@ pub(crate) async fn read_applied(subscriber: &Session, stream: &Stream) -> Resul
 }
 
 /// Reads the transactions that are in the topic after a position.
-pub(crate) async fn open_tail(config: &Config, after: Lsn) -> Result<Option<TransactionReader>, Failure> {
+pub(crate) async fn open_tail(
+    config: &Config,
+    after: Lsn,
+) -> Result<Option<TransactionReader>, Failure> {
     let start = Start::Lsn(Lsn(after.0 + 1));
-    TransactionReader::open(&config.consumer, &config.consumer_options, start, false).await
+    TransactionReader::open(&config.consumer.kafka, start, false).await
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub const MANUAL_REMEDY: &str = "Repeat the command on the subscriber if it matt
 /// The stream's reports. Only `ddl.mode = "replicate"` demands the privilege to read them.
 pub async fn read(config: &Config, subscriber: &Session) -> Result<Vec<DdlReport>, Stop> {
     let reports = read_reports(subscriber, &config.stream).await;
-    let is_needed = config.consumer_options.replicates_ddl;
+    let is_needed = config.consumer.replication.replicates_ddl;
     match reports.map_err(Stop::from) {
         Err(stop) if stop.kind == StopKind::MissingRight && !is_needed => Ok(Vec::new()),
         reports => reports,

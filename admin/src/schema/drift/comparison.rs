@@ -18,9 +18,9 @@ use crate::config::Config;
 use crate::schema::ddl::catch_up::read_last_change;
 use crate::schema::schema_diff::survey::SchemaSurvey;
 use crate::schema::schema_diff::{SchemaComparer, UncomparedObject};
-use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
+use crate::servers::table_sync::copy_progress::CopyProgress;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 /// The `application_name` of the sessions.
@@ -98,7 +98,7 @@ impl DriftComparison {
         ));
         let roles = servers.publisher.fetch_all(ROLES, &[]).await?;
         let rules = DriftRules {
-            options: &config.consumer_options,
+            options: &config.consumer.replication,
             explanations: ReportIndex::new(reports),
             publisher_roles: roles.iter().map(|row| row.get(0)).collect(),
             writers: servers.scope.writers.clone(),
@@ -143,7 +143,7 @@ impl DriftComparison {
         }
         let is_unchanged = read_subscriber_state(config, &subscriber).await? == self.before;
         Ok(Some(
-            is_unchanged && !config.consumer_options.may_be_two_way(),
+            is_unchanged && !config.consumer.replication.may_be_two_way(),
         ))
     }
 }

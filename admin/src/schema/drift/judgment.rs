@@ -9,8 +9,8 @@ use walbraid_catalog::{
     CatalogObject, DifferenceKind, ObjectId, ObjectKind, PrivilegeGrant, SchemaDifference,
 };
 use walbraid_consumer::ddl::DdlReport;
-use walbraid_reader::config::Options;
 use walbraid_schemas::sql::pattern::matches_glob;
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::store::reports::ReportSubject;
 
 use super::FINDINGS_MAX;
@@ -22,7 +22,7 @@ const ROW_SECURITY_FACTS: [&str; 2] = ["row security", "forced row security"];
 
 /// The circumstances of one comparison. Roles are quoted.
 pub(super) struct DriftRules<'a> {
-    pub(super) options: &'a Options,
+    pub(super) options: &'a ReplicationSettings,
     pub(super) explanations: ReportIndex,
     pub(super) publisher_roles: BTreeSet<String>,
     /// walbraid's roles on the subscriber.

@@ -53,7 +53,7 @@ WHERE typtype = 'c' AND replace(nspname, '"', '') = $1 AND replace(typname, '"',
 
 /// Watches for drift until the future is dropped. `show_count` gets the number of drifted objects.
 pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
-    let interval = Duration::from_millis(config.consumer_options.drift_interval_ms);
+    let interval = Duration::from_millis(config.consumer.replication.drift_interval_ms);
     let mut monitor = DriftMonitor {
         config,
         survey: DriftSurvey::default(),

@@ -106,7 +106,6 @@ impl StepExecutor<'_> {
         for step in batch {
             copied.extend(self.tables_to_copy(step).await?);
         }
-        self.prepare_requests(&copied).await?;
         for attempt in 1.. {
             subscriber.run(BEGIN).await?;
             write_watch::claim_writes(subscriber, &self.config.stream).await?;

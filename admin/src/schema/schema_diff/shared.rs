@@ -25,7 +25,7 @@ impl SchemaComparer {
     }
 
     pub(super) async fn read_writers(&self, config: &Config) -> Result<Option<OtherWriters>, Stop> {
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         match OtherWriters::read(&self.subscriber, &config.stream, options).await {
             // A role that cannot read the streams can only compare.
             Err(Failure::Definite(stop)) if stop.kind == StopKind::MissingRight => Ok(None),
@@ -42,7 +42,7 @@ impl SchemaComparer {
         source: &CatalogSchema,
         target: &CatalogSchema,
     ) {
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         let explain = |object: &CatalogObject, table: &TableName| {
             let Some(OtherWriter::UnreportedStream(stream)) = writers.find(table, options) else {
                 return None;

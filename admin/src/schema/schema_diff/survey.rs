@@ -164,7 +164,7 @@ impl<'a> SurveyRun<'a> {
         let published = outline.list_published_schemas();
         let mut scope = servers.scope.clone();
         for entry in &mut outline.entries {
-            let (name, options) = (&entry.name, &config.consumer_options);
+            let (name, options) = (&entry.name, &config.consumer.replication);
             let is_published = published.contains(&name.schema);
             let holder = servers.sharing.find_holder(&name.schema, is_published);
             entry.is_foreign = holder == SchemaHolder::Others && entry.addresses[0].is_empty();

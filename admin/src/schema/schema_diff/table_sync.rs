@@ -8,7 +8,6 @@ use walbraid_consumer::table_sync::{self, Reason, is_plain_expression};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::table_sync::cause::{ChangedColumns, CopyCause, find_automatic};
 use walbraid_subscriber::store::table_sync::{list_requested, steps};
 
@@ -134,17 +133,8 @@ impl StepExecutor<'_> {
             .filter(|_| !found.is_ok_and(|rows| rows.is_empty())))
     }
 
-    /// The copy of an archive needs the newest schema. Call this outside a transaction.
-    pub(super) async fn prepare_requests(&self, tables: &BTreeSet<TableName>) -> Result<(), Stop> {
-        if tables.iter().any(|table| self.servers.is_archive(table)) {
-            schema::upgrade(&self.servers.subscriber).await?;
-        }
-        Ok(())
-    }
-
     /// Requests copies that no statement calls for.
     pub(crate) async fn copy_tables(&self, tables: &BTreeSet<TableName>) -> Result<(), Stop> {
-        self.prepare_requests(tables).await?;
         self.servers.subscriber.run("BEGIN").await?;
         self.request_copies(tables, &[]).await?;
         self.servers.subscriber.run("COMMIT").await

@@ -12,8 +12,8 @@ use walbraid_catalog::{
     CatalogObject, CatalogSchema, ObjectId, ObjectKind, SchemaDifference, SchemaTranslator,
     TranslationDoubt,
 };
-use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::sql::quote;
 
 use super::{SchemaComparer, SchemaComparison};
@@ -26,7 +26,7 @@ const KEYWORDS: &str = "SELECT word FROM pg_get_keywords() WHERE catcode <> 'U'"
 
 /// An object that differs, and that has no statement because its translation is not certain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UntranslatedObject {
+pub(crate) struct UntranslatedObject {
     pub object: ObjectId,
     /// A clause that follows "because".
     pub reason: String,

@@ -9,8 +9,8 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::paused_jobs;
 
 use crate::operator::Operator;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 
 const ACCESS: &str = "
 SELECT has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')

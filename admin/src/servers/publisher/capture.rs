@@ -158,7 +158,7 @@ pub(crate) async fn find_defect(
     publisher: &Session,
 ) -> Result<Option<CaptureDefect>, Stop> {
     let status = capture_status(publisher).await.or_stop("publisher")?;
-    if config.producer_options.replicates_ddl {
+    if config.producer.replicates_ddl {
         return Ok(CaptureDefect::find(config, status.as_ref()));
     }
     let is_harmful = status.is_some_and(|status| status.breaks_restores);
@@ -227,7 +227,7 @@ pub(crate) async fn install(
     let role = read_role(publisher).await?;
     let script = locks::run_giving_way(&build_script(config, &role), SCHEMA_CHANGES);
     if let Some(refusal) = run_script(publisher, &script).await? {
-        let replicates_ddl = config.producer_options.replicates_ddl;
+        let replicates_ddl = config.producer.replicates_ddl;
         if !replicates_ddl || defect == CaptureDefect::Outdated {
             let hint = if replicates_ddl {
                 ADMINISTRATOR_HINT

@@ -1,9 +1,9 @@
 //! Finds the partitions and child tables of the tables that patterns select.
 
 use tokio_postgres::Row;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::sql::quote;
-use walbraid_schemas::schema_map::SchemaMap;
 
 use crate::config::Config;
 use crate::servers::session;

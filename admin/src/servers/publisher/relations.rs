@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
-use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::extensions::{self, ExtensionTable};
@@ -53,7 +52,7 @@ impl StoredRelation {
         let schema: &str = row.get("nspname");
         let table: &str = row.get("relname");
         let name = TableName::new(schema, table);
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         let renamed = config.schema_map().rename_schema(schema);
         let is_applied = config.lone_export().is_none() && !options.excludes(&renamed, table);
         let export = config.export.as_ref();
@@ -73,7 +72,7 @@ impl StoredRelation {
             is_via_root: row.get("is_via_root"),
             is_exception: row.get("is_exception"),
             is_in_extension_schema: row.get("is_in_extension_schema"),
-            is_work_table: is_skipped_work_table(options, schema, table),
+            is_work_table: options.skips_work_table(schema, table),
             is_applied,
             is_exported: export.is_some_and(|export| export.includes(&name)),
             is_excluded: !is_applied && is_excluded_from_export,
@@ -105,7 +104,7 @@ impl RelationList {
             .replace("{schemas}", name_schema_listings(publisher))
             .replace("{is exception}", exception);
         let publications = &config.producer.publisher.publications;
-        let needs_all = !config.consumer_options.exclude_tables.is_empty();
+        let needs_all = !config.consumer.replication.exclude_tables.is_empty();
         let rows = publisher
             .fetch_all(&select, &[publications, &needs_all, &named])
             .await?;

@@ -1,15 +1,15 @@
 //! The part of the publisher's database that a stream stands for.
 
 use walbraid_schemas::Stop;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::SchemaMap;
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::extensions::access::SETUP_SCHEMA;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets;
 use crate::servers::write_gate::step::GATE_SCHEMA;
 
 /// Holds the functions that prepare a subscriber as the publisher of a reverse stream.

@@ -67,7 +67,7 @@ impl WholeRowRule {
         Self {
             publications: config.producer.publisher.publications.clone(),
             patterns,
-            tracks_conflicts: config.consumer_options.conflicts.reads_origins(),
+            tracks_conflicts: config.consumer.replication.conflicts.reads_origins(),
             ..Self::select_nothing(export)
         }
     }
@@ -75,7 +75,7 @@ impl WholeRowRule {
     /// The rule that restores the identities that were replaced for this export.
     pub(crate) fn select_nothing(export: &ExportConfig) -> Self {
         // A moved export keeps the name, because the script of its first file prepares each server.
-        let topic = &export.source.kafka.topic;
+        let topic = &export.kafka.topic;
         let first_topic = topic.strip_suffix(MOVED_SUFFIX).unwrap_or(topic);
         Self::withdraw(
             export

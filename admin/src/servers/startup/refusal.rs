@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use walbraid_producer::config::Kafka;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_producer::log::topic;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -19,7 +19,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// What is wrong with the topic, if anything is that a person must mend.
 pub(crate) async fn of_topic(config: &Config) -> Option<Stop> {
     // A producer adds the partitions that the topic lacks.
-    let kafka = &Kafka {
+    let kafka = &TopicConfig {
         partitions: 1,
         ..config.producer.kafka.clone()
     };

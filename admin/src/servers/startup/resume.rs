@@ -3,20 +3,18 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use walbraid_producer::config::{Options, ResumePoint, ResumeSource};
+use walbraid_producer::config::{ProducerConfig, ResumePoint, ResumeSource};
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::{queries, streams};
 
 use crate::config::Config;
 use crate::servers::session::{self, OrStop};
 
-/// The producer's options, with access to the subscriber's position if `subscriber.url` is set.
-pub fn producer_options(config: &Config) -> Options {
-    let mut options = config.producer_options.clone();
+/// Gives the producer access to the subscriber's position, if `subscriber.url` is set.
+pub fn allow_resuming(producer: &mut ProducerConfig, config: &Config) {
     if config.sides.subscriber {
-        options.resume = Some(Arc::new(SubscriberResumeSource(config.clone())));
+        producer.resume = Some(Arc::new(SubscriberResumeSource(config.clone())));
     }
-    options
 }
 
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use crate::servers::session::{self, Session};
 
 /// Reports what would break conflict detection or two-way replication.
 pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Finding> {
-    let options = &config.consumer_options;
+    let options = &config.consumer.replication;
     if !options.conflicts.reads_origins() && !inspect::conflicts::is_two_way(options) {
         return Vec::new();
     }
@@ -36,7 +36,7 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
 
 /// Fails if the subscriber cannot detect the configured conflicts.
 pub(crate) async fn refuse_before_setup(config: &Config, subscriber: &Session) -> Result<(), Stop> {
-    if !config.consumer_options.conflicts.reads_origins() {
+    if !config.consumer.replication.conflicts.reads_origins() {
         return Ok(());
     }
     Ok(conflicts::require_commit_times(subscriber, "subscriber").await?)

@@ -25,10 +25,10 @@ pub(crate) fn describe_delay(delay: Duration) -> String {
 
 /// Fails for a delayed subscriber. `action` completes "cannot … a subscriber".
 pub(crate) fn refuse_delayed(config: &Config, action: &str, reason: &str) -> Result<(), Stop> {
-    if !config.consumer_options.is_delayed() {
+    if !config.consumer.replication.is_delayed() {
         return Ok(());
     }
-    let delay = describe_delay(config.consumer_options.delay);
+    let delay = describe_delay(config.consumer.replication.delay);
     let message = format!("cannot {action} a subscriber that is delayed by {delay}");
     Err(Stop::new(StopKind::Usage, message)
         .detail(reason)

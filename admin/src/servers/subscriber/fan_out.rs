@@ -93,7 +93,7 @@ pub(crate) fn refuse_other_group(roster: &[Subscriber], id: &str, group: &str) -
 
 /// The producer's configuration, with the stream name that the topic's records carry. A subscriber
 /// that joined may use another name.
-pub(crate) async fn producer_config(config: &Config) -> walbraid_producer::Config {
+pub(crate) async fn producer_config(config: &Config) -> walbraid_producer::ProducerConfig {
     let mut producer = config.producer.clone();
     let name = async {
         let subscriber = session::subscriber(config, "walbraid").await.ok()?;
@@ -115,7 +115,7 @@ pub(crate) async fn joinable(
 ) -> Result<JoinableStream, Stop> {
     let (producer_stream, incarnation) =
         find_shared_stream(config, subscriber, slot, own_id, false).await?;
-    let copies = config.consumer_options.snapshot.initial;
+    let copies = config.consumer.replication.snapshot.initial;
     let from = slot.confirmed_flush_lsn.filter(|_| copies);
     let kafka = &config.producer.kafka;
     let (start_lsn, positions) = join::start_positions(kafka, incarnation, from).await?;
@@ -160,7 +160,8 @@ pub(crate) async fn find_shared_stream(
     let awaits_clone = subscribers.iter().any(is_awaited_clone);
     // The first subscriber's group is registered only when it leaves.
     let is_first = |one: &Subscriber| one.id == FIRST && one.group.is_some();
-    let is_reserved = config.consumer.group_id() == format!("walbraid.{producer_stream}")
+    let is_reserved = config.consumer.kafka.group_id.clone()
+        == format!("walbraid.{producer_stream}")
         && !subscribers.iter().any(is_first);
     let is_reserved = is_reserved && !(is_clone && awaits_clone);
     if is_group_taken(config, &subscribers, is_reserved, own_id).await? {
@@ -175,7 +176,7 @@ pub(crate) async fn find_shared_stream(
              with consumer group \"{}\". To add this database as a further subscriber, give it its \
              own \"kafka.group.id\". For a new stream, choose another \"publisher.slot\" and \
              \"kafka.topic\".",
-            config.consumer.group_id()
+            config.consumer.kafka.group_id.clone()
         )));
     }
     if subscribers.is_empty() {
@@ -191,7 +192,7 @@ async fn is_group_taken(
     is_reserved: bool,
     own_id: Option<&str>,
 ) -> Result<bool, Stop> {
-    let (roster, group) = (roster(config), config.consumer.group_id());
+    let (roster, group) = (roster(config), config.consumer.kafka.group_id.clone());
     let users: Vec<&Subscriber> = subscribers
         .iter()
         .filter(|one| one.group.as_ref() == Some(&group))
@@ -213,7 +214,7 @@ pub(crate) async fn register(
 ) -> Result<(), Stop> {
     let mut entry = Subscriber::default();
     entry.clone_lsn = clone_lsn.map(|lsn| lsn.0);
-    (entry.id, entry.group) = (id.to_owned(), Some(config.consumer.group_id()));
+    (entry.id, entry.group) = (id.to_owned(), Some(config.consumer.kafka.group_id.clone()));
     producer_stream.clone_into(&mut entry.producer_stream);
     register_entry(config, entry).await
 }

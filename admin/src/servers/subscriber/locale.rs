@@ -4,8 +4,8 @@
 //! and compare its text differently, and only CREATE DATABASE can choose these properties.
 
 use walbraid_schemas::error::finding::Finding;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 
 use crate::servers::session::Session;
 

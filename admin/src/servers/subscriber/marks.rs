@@ -14,13 +14,11 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_subscriber::marks::{self, Mark};
-use walbraid_subscriber::store::schema::UPGRADE_HINT;
 
 use crate::config::Config;
 use crate::servers::session::{self, Session};
 
 const SUBJECT: &str = "subscriber: tables in sync";
-const UNAVAILABLE: &str = "cannot store out-of-sync marks: schema \"walbraid\" is out of date";
 
 /// How long `wait` gives the consumer to store a mark that is on its way.
 const ARRIVAL: Duration = Duration::from_secs(3);
@@ -53,7 +51,7 @@ pub(crate) async fn survey_marks(config: &Config, subscriber: &Session) -> MarkS
     let mut survey = MarkSurvey::default();
     let problems = &mut survey.problems;
     // The publisher's present changes are not due on a delayed subscriber.
-    let inventory = match config.sides.publisher && !config.consumer_options.is_delayed() {
+    let inventory = match config.sides.publisher && !config.consumer.replication.is_delayed() {
         true => inventory(config).await.map(Some),
         false => Ok(None),
     };
@@ -63,8 +61,7 @@ pub(crate) async fn survey_marks(config: &Config, subscriber: &Session) -> MarkS
         None
     });
     match collect(config, subscriber, inventory, Duration::ZERO).await {
-        Ok(Some(marks)) => survey.marks = marks,
-        Ok(None) => problems.push(Finding::warning(SUBJECT, UNAVAILABLE, UPGRADE_HINT)),
+        Ok(marks) => survey.marks = marks,
         Err(failure) => problems.push(Finding::error(SUBJECT, failure.into_stop())),
     }
     survey
@@ -91,9 +88,7 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
 /// The marks that are stored or on their way.
 pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Vec<Mark>, Stop> {
     let inventory = Some(inventory(config).await?);
-    Ok(collect(config, subscriber, inventory, Duration::ZERO)
-        .await?
-        .unwrap_or_default())
+    Ok(collect(config, subscriber, inventory, Duration::ZERO).await?)
 }
 
 /// Logs a warning for each mark, including those on their way if `ask_publisher` is set.
@@ -117,17 +112,12 @@ pub async fn warn(config: &Config, ask_publisher: bool) -> usize {
         Ok::<_, Stop>(collect(config, &subscriber, inventory, ARRIVAL).await?)
     };
     match tokio::time::timeout(LIMIT, found).await {
-        Ok(Ok(Some(marks))) => {
+        Ok(Ok(marks)) => {
             for (mark, text) in Mark::describe_briefly(&marks) {
                 tracing::warn!(event = "table_out_of_sync", hint = mark.hint(), "{text}");
             }
             return BTreeSet::from_iter(marks.iter().map(|mark| &mark.table)).len();
         }
-        Ok(Ok(None)) => tracing::warn!(
-            event = "marks_unavailable",
-            hint = UPGRADE_HINT,
-            "{UNAVAILABLE}"
-        ),
         Ok(Err(stop)) => unchecked(&stop.message),
         Err(_) => unchecked("a server did not respond"),
     }
@@ -135,23 +125,19 @@ pub async fn warn(config: &Config, ask_publisher: bool) -> usize {
 }
 
 /// The stored marks, and those that `inventory` implies and that are not stored within `patience`.
-/// `None` if the subscriber's schema cannot store marks.
 pub(crate) async fn collect(
     config: &Config,
     subscriber: &Session,
     inventory: Option<Inventory>,
     patience: Duration,
-) -> Result<Option<Vec<Mark>>, Failure> {
-    if !marks::is_available(subscriber).await? {
-        return Ok(None);
-    }
+) -> Result<Vec<Mark>, Failure> {
     let publications = &config.producer.publisher.publications;
     let inventory = inventory.filter(|now| now.has_publications(publications));
     let (stream, deadline) = (&config.stream, Instant::now() + patience);
     loop {
         let mut pending = match &inventory {
             Some(now) => {
-                marks::pending(subscriber, stream, now, &config.consumer_options).await?
+                marks::pending(subscriber, stream, now, &config.consumer.replication).await?
             }
             None => Vec::new(),
         };
@@ -163,7 +149,7 @@ pub(crate) async fn collect(
             !same_table.any(|known| !is_altered(mark) || is_altered(known))
         });
         if pending.is_empty() || Instant::now() >= deadline {
-            return Ok(Some([stored, pending].concat()));
+            return Ok([stored, pending].concat());
         }
         tokio::time::sleep(POLL).await;
     }

@@ -64,7 +64,7 @@ pub(crate) async fn collect_copied(
 ) -> Result<(), Stop> {
     let tables = published_tables(subscriber, &config.stream).await?;
     let mut tables = tables.unwrap_or_default();
-    tables.retain(|one| !config.consumer_options.excludes(&one.schema, &one.name));
+    tables.retain(|one| !config.consumer.replication.excludes(&one.schema, &one.name));
     let pairs = tables.into_iter().map(|one| (one.schema, one.name));
     let (schemas, names): (Vec<_>, Vec<_>) = pairs.unzip();
     let rows = subscriber.fetch_all(OIDS, &[&schemas, &names]).await?;

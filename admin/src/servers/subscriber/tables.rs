@@ -18,7 +18,7 @@ pub(crate) async fn look(config: &Config, publisher: &Session) -> Result<Vec<Fin
     let subscriber = session::subscriber(config, "walbraid check").await?;
     omit_late_keys(config, &subscriber, &mut published).await;
     let subscriber = subscriber.into_sql();
-    Ok(tables::check(subscriber, &config.consumer_options, &published).await?)
+    Ok(tables::check(subscriber, &config.consumer.replication, &published).await?)
 }
 
 /// Reports the owners, on either server, that could gain the privileges of walbraid's role.
@@ -27,7 +27,8 @@ pub(crate) async fn owners(
     publisher: Option<&Session>,
     subscriber: Option<&Session>,
 ) -> Result<Vec<Finding>, Stop> {
-    let (options, mut published, mut findings) = (&config.consumer_options, Vec::new(), Vec::new());
+    let (options, mut published, mut findings) =
+        (&config.consumer.replication, Vec::new(), Vec::new());
     if let Some(publisher) = publisher {
         published = read_published(config, publisher).await?;
         findings.extend(trust::check_publisher(publisher, options, &published).await?);
@@ -45,7 +46,7 @@ pub(crate) async fn sequences(
     subscriber: &Session,
 ) -> Result<Vec<Finding>, Stop> {
     let published = read_published(config, publisher).await?;
-    let findings = sequences::check(subscriber, &config.consumer_options, &published).await;
+    let findings = sequences::check(subscriber, &config.consumer.replication, &published).await;
     findings.or_stop("subscriber")
 }
 
@@ -58,7 +59,7 @@ pub async fn scanned_in_full(
     let mut published = read_published(config, publisher).await?;
     omit_late_keys(config, &subscriber, &mut published).await;
     let subscriber = subscriber.into_sql();
-    Ok(tables::scanned_in_full(subscriber, &config.consumer_options, &published).await?)
+    Ok(tables::scanned_in_full(subscriber, &config.consumer.replication, &published).await?)
 }
 
 /// An index that is built after the first load is not missing, as no row is looked up before. A

@@ -13,8 +13,8 @@
 use tokio_postgres::Client;
 use walbraid_producer::inspect;
 use walbraid_producer::source::publication;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 
 use crate::config::Config;
@@ -37,7 +37,11 @@ pub(crate) async fn warn(
     subscriber.run(SEE_ALL).await?;
     let (mut differ, mut uncounted) = (0, Vec::new());
     for table in list_tables(config, publisher).await? {
-        if config.consumer_options.excludes(&table.schema, &table.name) {
+        if config
+            .consumer
+            .replication
+            .excludes(&table.schema, &table.name)
+        {
             continue;
         }
         let name = qualified(&table);

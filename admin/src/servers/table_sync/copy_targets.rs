@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use tokio_postgres::Row;
 use walbraid_kafka::table_sync::SideTopics;
-use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::extensions;
 
 use crate::config::Config;
@@ -54,7 +53,7 @@ pub(crate) async fn create_side_topics(config: &Config) -> Result<bool, Stop> {
         return Err(stop.clone());
     }
     Ok(side_topics(config)
-        .create(&config.producer_options.snapshot)
+        .create(&config.producer.snapshot)
         .await?)
 }
 
@@ -87,8 +86,8 @@ pub(crate) async fn side_topic_policies(config: &Config) -> Vec<Finding> {
 /// The tables that this subscriber replicates, in order and without duplicates.
 pub(crate) fn select(config: &Config, tables: impl Iterator<Item = TableName>) -> Vec<TableName> {
     let is_skipped = |TableName { schema, name, .. }: &TableName| {
-        let options = &config.consumer_options;
-        options.excludes(schema, name) || is_skipped_work_table(options, schema, name)
+        let options = &config.consumer.replication;
+        options.excludes(schema, name) || options.skips_work_table(schema, name)
     };
     let selected: BTreeSet<TableName> = tables.filter(|table| !is_skipped(table)).collect();
     selected.into_iter().collect()

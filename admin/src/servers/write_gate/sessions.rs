@@ -8,7 +8,8 @@ use tokio_postgres::types::Oid;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::servers::session::Session;
-use crate::text::{printable, shell_word};
+use crate::text::printable;
+use walbraid_schemas::process::shell::shell_word;
 
 /// Selects the clients of the database, apart from `pg_dump` and walbraid's own sessions. An
 /// application can have walbraid's role, so those are recognized by their name too.

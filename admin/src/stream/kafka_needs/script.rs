@@ -9,7 +9,8 @@ use super::{AclResource, KafkaNeeds, NeededAcl, NeededTopics, TopicRole, list_wi
 use crate::config::Config;
 use crate::operator::options::init::KafkaListFormat;
 use crate::stream::export::list_tables;
-use crate::text::{printable, shell_word};
+use crate::text::printable;
+use walbraid_schemas::process::shell::shell_word;
 
 const DEFAULT_USER: &str = "walbraid";
 /// Leaves room for a hash within the 63 characters of a Kubernetes label.

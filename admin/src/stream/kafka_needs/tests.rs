@@ -191,7 +191,7 @@ fn an_unreadable_roster_fails_only_if_setup_or_teardown_depends_on_it() {
         config.init.is_clone = traits.contains("clone");
         config.sides.publisher = !traits.contains("consumer");
         if traits.contains("no-registry") {
-            config.producer.registry.urls.clear();
+            config.producer.kafka.registry.urls.clear();
         }
         let mut needs = KafkaNeeds::list(&config, &[]);
         if traits.contains("running") {

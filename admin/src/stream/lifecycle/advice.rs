@@ -11,7 +11,8 @@ use super::admission::{CommandAdmission, StreamCommand};
 use super::phase::{OpenQuestion, StreamAbsence, StreamEnding, StreamPhase};
 use crate::stream::pending_clone::describe_clone;
 use crate::text::time::rfc3339;
-use crate::text::{append_sentence, printable, shell_word};
+use crate::text::{append_sentence, printable};
+use walbraid_schemas::process::shell::shell_word;
 
 const SETUP_HINT: &str = "Run walbraid setup.";
 

@@ -253,7 +253,7 @@ async fn read_stored_facts(config: &Config, subscriber: &Session) -> Result<Stre
     let name = &config.stream;
     let mut facts = StreamFacts::default();
     let mut record = None;
-    facts.absence.has_schema = schema::version(subscriber).await?.is_some();
+    facts.absence.has_schema = schema::is_installed(subscriber).await?;
     if facts.absence.has_schema {
         // In this order, a stream that is removed meanwhile is absent and has its record.
         record = streams::read_end_record(subscriber, name).await?;
@@ -320,5 +320,5 @@ pub(crate) async fn has_reverse_slot(config: &Config, subscriber: &Session) -> R
     let found = slot::inspect(subscriber, &name)
         .await
         .or_stop("subscriber")?;
-    Ok(found.is_some() && !config.consumer_options.may_be_two_way())
+    Ok(found.is_some() && !config.consumer.replication.may_be_two_way())
 }

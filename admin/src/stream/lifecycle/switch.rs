@@ -8,12 +8,12 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::switches::{self, SwitchChoices, SwitchPhase};
 
 use crate::servers::session::{OrStop, Session};
-use crate::text::shell_word;
 use crate::text::time::rfc3339;
+use walbraid_schemas::process::shell::shell_word;
 
 /// A switch that is running, or was interrupted.
 #[derive(Clone, Debug)]
-pub struct UnfinishedSwitch {
+pub(crate) struct UnfinishedSwitch {
     stream: String,
     pub(crate) phase: SwitchPhase,
     since: SystemTime,

@@ -11,9 +11,9 @@ use walbraid_producer::log::topic;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::{facts, publication};
 use walbraid_producer::{inspect, join};
-use walbraid_schemas::error::{Remedy};
-use walbraid_schemas::{Body, Stop, StopKind};
 use walbraid_schemas::envelope::headers;
+use walbraid_schemas::error::Remedy;
+use walbraid_schemas::{Body, Stop, StopKind};
 use walbraid_subscriber::database::holder;
 use walbraid_subscriber::store::lanes::status;
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
@@ -111,6 +111,7 @@ struct StreamExamination<'a> {
 impl StreamExamination<'_> {
     async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, Stop> {
         let mut producer = fan_out::producer_config(self.config).await;
+        resume::allow_resuming(&mut producer, self.config);
         let kafka = &self.config.producer.kafka;
         let found = topic::find(kafka).await?;
         let newest = match found {
@@ -153,8 +154,7 @@ impl StreamExamination<'_> {
         if let Some(cause) = self.unreadable_batch().await? {
             return Ok(Some(RecoveryAction::EmptyTopic { cause }));
         }
-        let options = resume::producer_options(self.config);
-        if let Some(stop) = slot_position::look(&producer, &options).await? {
+        if let Some(stop) = slot_position::look(&producer).await? {
             return loss(stop).map(recreate);
         }
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
@@ -284,7 +284,12 @@ mod tests {
         ] {
             for stop in list_wordings(kind) {
                 let mut error = stop.with_remedy(remedy);
-if expected == "empty" { error = error.at_batch(BatchPosition { partition: 2, offset: 7 }); }
+                if expected == "empty" {
+                    error = error.at_batch(BatchPosition {
+                        partition: 2,
+                        offset: 7,
+                    });
+                }
                 let found = match loss(error.clone()).map_err(recover_from_batch) {
                     Ok(_) => "recreate",
                     Err(Ok(RecoveryAction::EmptyTopic { .. })) => "empty",

@@ -4,18 +4,19 @@
 //! counts as its owner.
 
 use serde_json::json;
-use walbraid_producer::config::Kafka;
+use walbraid_kafka::topic::TopicConfig;
 use walbraid_producer::log::topic;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 
 use super::RecoveryAction;
 use crate::config::Config;
 use crate::servers::table_sync::copy_targets;
-use crate::text::{append_sentence, shell_word};
+use crate::text::append_sentence;
+use walbraid_schemas::process::shell::shell_word;
 
 /// The hint for a topic that a new stream needs, and that holds another stream's records.
-pub(crate) fn advise_reuse(kafka: &Kafka) -> String {
+pub(crate) fn advise_reuse(kafka: &TopicConfig) -> String {
     let request = ask_administrator(&kafka.topic, kafka.partitions);
     format!("If that stream has been removed, {request}.")
 }

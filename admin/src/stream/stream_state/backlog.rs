@@ -129,7 +129,8 @@ async fn find_gap(config: &Config, stream: &Stream) -> Option<BacklogFinding> {
     let mut producer = fan_out::producer_config(config).await;
     producer.publisher.slot.clone_from(&stream.slot);
     producer.kafka.topic.clone_from(&stream.topic);
-    match slot_position::look(&producer, &resume::producer_options(config)).await {
+    resume::allow_resuming(&mut producer, config);
+    match slot_position::look(&producer).await {
         Ok(None) => None,
         Ok(Some(stop)) if stop.kind.is_loss_of_stream() => Some(BacklogFinding::Lost(stop)),
         Ok(Some(stop)) | Err(stop) => Some(BacklogFinding::SlotUnread(stop.message)),

@@ -7,8 +7,8 @@ use walbraid_producer::inspect;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::standby_server;
 use walbraid_schemas::ddl::PREFIX;
-use walbraid_schemas::{Lsn, Stop};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Lsn, Stop};
 
 use super::{BacklogFinding, poll_within};
 use crate::config::Config;
@@ -41,7 +41,7 @@ pub(crate) struct SlotMessages {
 }
 
 /// A slot as the publisher or its standby lists it.
-pub struct SlotState {
+pub(crate) struct SlotState {
     pub name: String,
     /// `None` if the slot does not exist.
     pub row: Option<Slot>,
@@ -124,7 +124,7 @@ impl SlotState {
             match has_rows.or_stop(server.server())? {
                 Some(true) => Ok(Some(BacklogFinding::RowsInSlot)),
                 None => Ok(unread("its backlog is too long to inspect")),
-                Some(false) if config.producer_options.replicates_ddl => {
+                Some(false) if config.producer.replicates_ddl => {
                     let messages = self.peek_messages(config, publisher, after).await?;
                     let has_ddl = messages.prefixes.iter().any(|prefix| prefix == PREFIX);
                     Ok(has_ddl.then_some(BacklogFinding::SchemaChangesInSlot))

@@ -100,7 +100,7 @@ pub(crate) async fn of_subscriber(config: &Config) {
     in_a_moment(async {
         let mut names = find_scanned_tables(config).await?;
         // A migration that is on its way may add the index.
-        if !names.is_empty() && config.consumer_options.replicates_ddl {
+        if !names.is_empty() && config.consumer.replication.replicates_ddl {
             let patience = Duration::from_millis(CATCH_UP_MS);
             Box::pin(await_schema_changes(config, "walbraid consume", patience)).await;
             names = find_scanned_tables(config).await?;

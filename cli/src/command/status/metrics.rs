@@ -9,7 +9,7 @@ use walbraid_admin::command::status::health::StreamHealth;
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::retention::RetentionReport;
 use walbraid_admin::command::status::verdict::StreamVerdict;
-use walbraid_reader::metrics::label::LabelText;
+use walbraid_subscriber::metrics::label::LabelText;
 
 use crate::report::scrub::ScrubMetrics;
 

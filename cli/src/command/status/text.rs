@@ -5,7 +5,7 @@ use std::time::Duration;
 use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::command::status::{table_sync, marks};
+use walbraid_admin::command::status::{marks, table_sync};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::schema::ddl::reports;
 use walbraid_admin::servers::table_sync::copy_progress::{CopyProgress, describe};

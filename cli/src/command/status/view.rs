@@ -8,7 +8,7 @@ use walbraid_admin::command::status::health::StreamHealth;
 use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport};
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::command::status::{SubscriberStatus, table_sync, marks};
+use walbraid_admin::command::status::{SubscriberStatus, marks, table_sync};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::schema::ddl::reports::MANUAL_REMEDY;
 use walbraid_admin::servers::table_sync::copy_progress::CopyProgress;
@@ -186,7 +186,8 @@ fn describe_copies(progress: &CopyProgress) -> PagePanel {
         facts.extend(one.error.iter().map(|error| format!("last error: {error}")));
         [one.table.to_string(), facts.join(", ")]
     };
-    let notes = std::iter::once(table_sync::summarize(progress)).chain(progress.failed_statements());
+    let notes =
+        std::iter::once(table_sync::summarize(progress)).chain(progress.failed_statements());
     let rows = progress.unfinished().into_iter().map(describe);
     PagePanel::with_notes(notes).table(["Table", "Progress"], rows)
 }

@@ -7,8 +7,8 @@ use walbraid_admin::operator::options::diagnosis::selects;
 use walbraid_admin::text::printable;
 use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::ddl::SchemaChange;
-use walbraid_schemas::{Change, Stop, StopKind, Value, row};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Change, Stop, StopKind, Value, row};
 
 use crate::args::{Tail, TailOperation};
 

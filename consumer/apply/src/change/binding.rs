@@ -167,7 +167,7 @@ impl Builder {
     }
 
     /// The same for a subscriber of that major version.
-    pub fn for_version(mut self, major: u32) -> Self {
+    pub(crate) fn for_version(mut self, major: u32) -> Self {
         self.for_14 = major < 15;
         self
     }
@@ -227,7 +227,7 @@ impl Builder {
     }
 
     /// The parameters are written: large ones are not kept until the next change replaces them.
-    pub fn forget_parameters(&mut self) {
+    pub(crate) fn forget_parameters(&mut self) {
         self.parameters.clear();
     }
 

@@ -105,7 +105,7 @@ impl Failure {
 
     /// The stop that the failure of this transaction is.
     pub fn stop(&self, kind: StopKind, stream: &str, transaction: &Transaction) -> Stop {
-        locate(self.describe(kind), stream, transaction).stop
+        locate(self.describe(kind), stream, transaction)
     }
 
     /// The stop, without the transaction.
@@ -337,7 +337,10 @@ pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> Sto
     let end_lsn = transaction.ending.as_ref().map(|ending| ending.end_lsn);
     let end = end_lsn.map_or_else(String::new, |lsn| format!(", finished at {lsn}"));
     let message = format!(
-        "stream \"{stream}\": {}{end}, cannot be applied: {}", transaction.name(), stop.message);
+        "stream \"{stream}\": {}{end}, cannot be applied: {}",
+        transaction.name(),
+        stop.message
+    );
     let failed = FailedTransaction {
         xid: transaction.xid,
         commit_lsn: transaction.commit_lsn,

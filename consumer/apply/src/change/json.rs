@@ -7,7 +7,7 @@ use walbraid_schemas::row::{Reader, Value};
 
 use crate::mapping::{Mapped, Target};
 use crate::resolution::VALUE_CHARS_MAX;
-use crate::text::number;
+use walbraid_schemas::text::number;
 
 fn text(value: Value<'_>, chars_max: usize) -> Option<Json> {
     let mut out = Vec::new();

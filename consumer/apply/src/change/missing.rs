@@ -10,7 +10,7 @@ use crate::text::quote;
 
 /// What was to be done to the row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MissingKind {
+pub(crate) enum MissingKind {
     /// `update_missing`.
     Update,
     /// `delete_missing`.
@@ -102,7 +102,7 @@ impl Missing {
     }
 
     /// The message where it is an error rather than a line in the log.
-    pub fn error_message(&self) -> String {
+    pub(crate) fn error_message(&self) -> String {
         let relation = &self.relation;
         format!(
             "row to be {} in relation \"{relation}\" was not found",

@@ -76,11 +76,11 @@ pub struct Edge {
 
 /// The result of analyzing one unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Analysis {
+pub(crate) struct Analysis {
     /// The kind of dependence.
     pub dependence: Dependence,
     /// The uncommitted units that the unit waits for, each listed once.
-    pub predecessors: Vec<Edge>,
+    pub(crate) predecessors: Vec<Edge>,
 }
 
 #[derive(Debug, Default)]
@@ -92,7 +92,7 @@ struct KeyEntry {
 
 /// Maps each conflict key to the uncommitted units that touch it.
 #[derive(Debug)]
-pub struct ConflictHash {
+pub(crate) struct ConflictHash {
     entries: HashMap<u64, KeyEntry, BuildHasherDefault<IdentityHasher>>,
     touched: HashMap<UnitId, Vec<u64>>,
     touches: usize,

@@ -41,7 +41,7 @@ impl Dag {
     }
 
     /// The uncommitted units that `unit` waits for.
-    pub fn predecessors(&self, unit: UnitId) -> &[Edge] {
+    pub(crate) fn predecessors(&self, unit: UnitId) -> &[Edge] {
         self.nodes.get(&unit).map_or(&[], |node| &node.predecessors)
     }
 

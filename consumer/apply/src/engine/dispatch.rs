@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use walbraid_schemas::lsn::Lsn;
-
 use super::coordinator::CommitCoordinator;
 use super::entry::{UnitAttempt, UnitEntry};
 use super::lanes::{is_settled, waits_for_peer};
@@ -131,7 +129,7 @@ impl Scheduler {
             unit: Arc::clone(&entry.unit),
             commit,
             singly: first.is_some_and(|first| first.commit_lsn <= rules.retries.singly_until()),
-examine_until: rules.retries.examines(&entry.unit),
+            examine_until: rules.retries.examines(&entry.unit),
         })
     }
 }

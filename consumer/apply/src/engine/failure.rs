@@ -20,8 +20,8 @@
 //! 9. The lane stops.
 
 use walbraid_schemas::envelope::LinkKind;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::lsn::Lsn;
 
 use super::Engine;
 use super::coordinator::{CountVerdict, FailedUnit};

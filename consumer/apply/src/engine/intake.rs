@@ -12,8 +12,8 @@ use super::entry::UnitEntry;
 use super::prepared::MissingPrepare;
 use super::{Engine, EnginePhase};
 use crate::protocol::action::{Action, TakeOver};
-use crate::transaction::buffer::{self, Buffered};
 use crate::transaction::buffer::replay::ParkedRecord;
+use crate::transaction::buffer::{self, Buffered};
 use crate::transaction::record::Record;
 use crate::transaction::unit::Extension;
 

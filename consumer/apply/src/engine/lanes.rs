@@ -14,7 +14,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::lsn::Lsn;
 
 use super::Engine;

@@ -17,8 +17,8 @@
 use std::sync::Arc;
 
 use walbraid_schemas::RECREATE_STREAM;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{Remedy, Stop, StopKind};
+use walbraid_schemas::lsn::Lsn;
 
 use super::Engine;
 use super::intake::{HeldInput, LogEnd};
@@ -119,7 +119,8 @@ impl Engine {
                 "The store was modified externally, or the topic no longer contains the PREPARE. \
              {RECREATE_STREAM}"
             ));
-let stop = locate(stop, &self.config.stream, transaction).with_remedy(Remedy::RecreateStream);
+        let stop =
+            locate(stop, &self.config.stream, transaction).with_remedy(Remedy::RecreateStream);
         self.intake.log_end = Some(LogEnd::Stop(stop));
     }
 }

@@ -1,7 +1,7 @@
 //! The engine's state, as the caller can read it for status reports and metrics.
 
+use walbraid_schemas::error::Notice;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::error::{Stop, Notice};
 
 use super::{Engine, Large, Recording, Tally};
 use crate::old_values::reads::Cost;
@@ -30,7 +30,7 @@ pub struct Status {
     /// Uncommitted units.
     pub units: usize,
     /// Uncommitted units that were sent to a worker.
-    pub units_in_flight: usize,
+    pub(crate) units_in_flight: usize,
     /// Workers that currently get units.
     pub workers: usize,
     /// A moving average of the time that one publisher transaction keeps its connection busy.
@@ -118,7 +118,6 @@ impl Engine {
     pub fn distrusts_mappings(&self) -> bool {
         self.mapping_trust.distrusts_all()
     }
-
 
     /// Starts to record how the next `transactions` are applied, up to [`super::TRANSACTIONS_MAX`].
     /// An earlier recording is discarded. A takeover discards this one.

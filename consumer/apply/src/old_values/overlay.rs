@@ -157,7 +157,7 @@ impl Overlay {
     }
 
     /// The row is not going to be read.
-    pub fn give_up(&mut self, key: u64) {
+    pub(crate) fn give_up(&mut self, key: u64) {
         if let Some(row) = self.rows.get_mut(&key)
             && matches!(row.known, KnownValues::Wanted | KnownValues::Asked(_))
         {

@@ -51,7 +51,7 @@ struct ResolverItem {
 
 /// The key resolver of a lane.
 #[derive(Debug)]
-pub struct Resolver {
+pub(crate) struct Resolver {
     enabled: bool,
     /// A transaction larger than this is not looked through.
     transaction_bytes_max: usize,
@@ -232,7 +232,7 @@ impl Resolver {
     }
 
     /// Until when the lane waits for a read, if it does.
-    pub fn until_ms(&self) -> Option<u64> {
+    pub(crate) fn until_ms(&self) -> Option<u64> {
         self.held_since_ms.map(|since_ms| since_ms + HOLD_MS)
     }
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::Stop;
+use walbraid_schemas::lsn::Lsn;
 
 use crate::mapping::Mapped;
 use crate::protocol::old_row::ReadId;

@@ -1,8 +1,8 @@
 //! The events that the engine receives from its workers and its caller.
 
 use walbraid_schemas::chain::Start;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::Stop;
+use walbraid_schemas::lsn::Lsn;
 
 use crate::change::failure::Failure;
 use crate::protocol::old_row::{OldRow, ReadId};

@@ -37,7 +37,7 @@ pub struct Progress {
     /// The worker that runs the unit.
     pub worker: WorkerId,
     /// The unit's COMMIT was sent, with its statements or after them.
-    pub commit_sent: bool,
+    pub(crate) commit_sent: bool,
 }
 
 /// Decides when a unit's COMMIT is sent.

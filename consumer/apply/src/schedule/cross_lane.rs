@@ -20,8 +20,9 @@ use walbraid_schemas::envelope::lanes::{Dependency, LANES_MAX, LaneInfo};
 use walbraid_schemas::lsn::Lsn;
 
 use self::coverage::KeyCoverage;
+pub(crate) use self::waits::LaneWait;
 use self::waits::{BARRIER, CrossLaneWaits, FLOOR, RETRY};
-pub use self::waits::{LaneWait, WaitCount, WaitReason};
+pub use self::waits::{WaitCount, WaitReason};
 use crate::transaction::buffer::Buffer;
 use crate::transaction::record::Record;
 use crate::transaction::unit::Piece;

@@ -75,7 +75,7 @@ pub(crate) fn is_slow(busy_us: f64, cheap_us: f64) -> bool {
 
 /// Measures committed units, and chooses the number of workers and the size of the next units.
 #[derive(Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     workers: Workers,
     /// The moving average of a transaction's measured time. `cheap_us` is that without waiting.
     transaction_us: Option<f64>,

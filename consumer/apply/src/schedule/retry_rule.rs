@@ -9,8 +9,8 @@
 //! Temporary errors, such as a shutdown, a lack of resources or a deadlock, are never final. The
 //! unit runs again after a pause that grows up to a limit. Retries are counted by [`Cause`].
 
-pub use walbraid_schemas::process::backoff::BackOff;
 use walbraid_schemas::error::StopKind;
+pub use walbraid_schemas::process::backoff::BackOff;
 
 /// Why a unit is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -76,7 +76,7 @@ impl Worker {
     }
 
     /// Removes a unit from the worker's queue.
-    pub fn gives_up(&mut self, unit: UnitId) {
+    pub(crate) fn gives_up(&mut self, unit: UnitId) {
         if let Some(place) = self.position(unit) {
             self.size_bytes -= self.units.remove(place).size_bytes;
             self.holds.take_if(|held| *held == unit);
@@ -85,7 +85,7 @@ impl Worker {
 
     /// Raises the worker's generation, and removes a failed unit and all later ones from its queue.
     /// Returns the removed units, or `None` if the failed unit was not in the queue.
-    pub fn sweep_from(&mut self, unit: UnitId) -> Option<Vec<UnitId>> {
+    pub(crate) fn sweep_from(&mut self, unit: UnitId) -> Option<Vec<UnitId>> {
         self.run += 1;
         self.abandoning = None;
         let from = self.position(unit)?;
@@ -114,7 +114,7 @@ pub enum Bound {
 
 /// The workers of a lane.
 #[derive(Debug)]
-pub struct Scheduler {
+pub(crate) struct Scheduler {
     workers: Vec<Worker>,
     limits: InFlightLimits,
     /// How many workers have a session at the start, and after each takeover.
@@ -164,7 +164,7 @@ impl Scheduler {
     }
 
     /// Whether some worker has yet to confirm a rollback.
-    pub fn is_calling_back(&self) -> bool {
+    pub(crate) fn is_calling_back(&self) -> bool {
         let mut workers = self.workers.iter();
         workers.any(|worker| worker.abandoning.is_some())
     }
@@ -200,7 +200,7 @@ impl Scheduler {
     }
 
     /// Lets at most `workers` workers get units. Returns how many of them lack a session.
-    pub fn set_effective(&mut self, workers: usize) -> usize {
+    pub(crate) fn set_effective(&mut self, workers: usize) -> usize {
         let wanted = workers.clamp(1, self.workers.len());
         let open = self.workers.iter().take_while(|worker| worker.joined);
         self.effective = wanted.min(open.count()).max(1);

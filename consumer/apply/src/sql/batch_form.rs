@@ -30,7 +30,7 @@ pub enum Form {
 
 /// Which forms a table may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Allowed {
+pub(crate) struct Allowed {
     copy: bool,
     update: bool,
     delete: bool,

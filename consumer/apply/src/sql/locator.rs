@@ -27,7 +27,7 @@ use crate::table::lookup::{LookupColumn, Nulls};
 use crate::text::quote;
 
 /// `cardinality_violation`: the subquery that finds the row has two.
-pub const ALIKE_SQLSTATE: &str = "21000";
+pub(crate) const ALIKE_SQLSTATE: &str = "21000";
 
 /// The setting that holds `ctid tableoid` of the row.
 const SETTING: &str = "'walbraid.found'";
@@ -38,7 +38,7 @@ const EXACT_TYPES: [u32; 9] = [16, 17, 20, 21, 23, 1082, 1114, 1184, 2950];
 
 /// The statement that has to run before another one, which changes the row that it finds.
 #[derive(Debug)]
-pub struct Locator {
+pub(crate) struct Locator {
     statement: Arc<Statement>,
     /// Places of its parameters among those of the change.
     takes: Mask,

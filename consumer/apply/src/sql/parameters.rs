@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use walbraid_schemas::row::Value;
 
-use crate::text::number;
+use walbraid_schemas::text::number;
 
 /// Room that is kept between changes; what a larger row needed is given back.
 const KEPT_BYTES_MAX: usize = 1 << 20;

@@ -199,7 +199,7 @@ impl Statement {
     }
 
     /// The relation's column that parameter `$number` is for.
-    pub fn parameter_column(&self, number: usize) -> Option<usize> {
+    pub(crate) fn parameter_column(&self, number: usize) -> Option<usize> {
         let place = number.checked_sub(1)?;
         self.parameter_columns.get(place).copied()
     }

@@ -4,7 +4,7 @@ use walbraid_schemas::table::Carrier;
 
 /// Where one published column goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MappedColumn {
+pub(crate) struct MappedColumn {
     /// Place in the subscriber's `Relation::columns`.
     pub column: usize,
     /// How its values travel in the log.
@@ -20,7 +20,7 @@ pub struct MappedColumn {
     /// Part of the lookup.
     pub compared: bool,
     /// A NULL in the lookup makes another statement.
-    pub nulls_apart: bool,
+    pub(crate) nulls_apart: bool,
     /// The subscriber's column may hold a value otherwise than it was published: rounded.
     pub rounds: bool,
     /// Operations that take a sent value of it from the new row, a bit for each.
@@ -38,7 +38,7 @@ impl MappedColumn {
 /// refuses in an UPDATE; such a row is deleted and inserted again in one statement. Foreign keys
 /// act on that, so a row whose value stays is never treated so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moves {
+pub(crate) enum Moves {
     /// The relation has no such column among the published ones.
     Never,
     /// When old and new value differ; the old one is always known.

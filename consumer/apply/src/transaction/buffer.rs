@@ -19,10 +19,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::envelope::change_lsns::is_lsn_message;
-use walbraid_schemas::envelope::{Body, Change, LinkKind, Part, decode_change};
 use walbraid_schemas::envelope::fragments::FragmentList;
-use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::envelope::{Body, Change, LinkKind, Part, decode_change};
 use walbraid_schemas::error::{Notice, Stop, StopKind};
+use walbraid_schemas::lsn::Lsn;
 
 use crate::mapping::Target;
 use crate::transaction::parked::{has_parked, park};
@@ -37,7 +37,7 @@ const CHANGE_OVERHEAD_BYTES: usize = 128;
 
 /// An output of the transaction buffer.
 #[derive(Debug)]
-pub enum Buffered {
+pub(crate) enum Buffered {
     /// The next transaction, complete or open.
     Transaction(Box<Transaction>),
     /// The next piece of the open transaction.
@@ -101,7 +101,7 @@ enum ArrivalStage {
 
 /// The transaction buffer of a lane.
 #[derive(Debug)]
-pub struct Buffer {
+pub(crate) struct Buffer {
     reader: Reader,
     link: Option<ArrivingLink>,
     awaited: Option<AwaitedCommit>,
@@ -187,6 +187,7 @@ impl Buffer {
             envelope,
             targets,
             payload,
+            ..
         } = record;
         let Body::Part(part) = envelope.body else {
             return;
@@ -305,7 +306,7 @@ impl Buffer {
     }
 
     /// True if `read` is the number of the current request to the store of prepared transactions.
-    pub fn awaits_read(&self, read: u64) -> bool {
+    pub(crate) fn awaits_read(&self, read: u64) -> bool {
         self.awaited.as_ref().and_then(|one| one.read) == Some(read)
     }
 
@@ -390,7 +391,7 @@ impl Buffer {
 
     /// Discards the cached changes of prepared transactions, because their mappings are outdated.
     /// Returns true if the buffer still holds mapped changes of the arriving transaction.
-    pub fn forget_mapped(&mut self) -> bool {
+    pub(crate) fn forget_mapped(&mut self) -> bool {
         self.cache = PreparedCache::default();
         let Some(link) = &mut self.link else {
             return false;
@@ -404,7 +405,7 @@ impl Buffer {
     }
 
     /// Times out the open transaction if it is idle. Returns true if the caller must roll it back.
-    pub fn park(&mut self, now_ms: u64, run_idle_timeout_ms: u64) -> bool {
+    pub(crate) fn park(&mut self, now_ms: u64, run_idle_timeout_ms: u64) -> bool {
         let deadline = self.idle_at_ms(run_idle_timeout_ms);
         let is_idle = deadline.is_some_and(|deadline| now_ms >= deadline);
         if is_idle && let Some(link) = &mut self.link {
@@ -414,14 +415,14 @@ impl Buffer {
     }
 
     /// Restarts the open transaction's idle timer. Call this while reading is paused.
-    pub fn not_idle(&mut self, now_ms: u64) {
+    pub(crate) fn not_idle(&mut self, now_ms: u64) {
         if let Some(link) = &mut self.link {
             link.grew_at_ms = now_ms;
         }
     }
 
     /// When the open transaction times out if no record arrives; `None` while the store is read.
-    pub fn idle_at_ms(&self, run_idle_timeout_ms: u64) -> Option<u64> {
+    pub(crate) fn idle_at_ms(&self, run_idle_timeout_ms: u64) -> Option<u64> {
         if self.awaits() {
             return None;
         }

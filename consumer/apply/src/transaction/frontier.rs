@@ -22,7 +22,7 @@ struct CommitMark {
 
 /// The committed and the durable position of a lane.
 #[derive(Debug)]
-pub struct Frontier {
+pub(crate) struct Frontier {
     applied: Lsn,
     durable: Lsn,
     durable_offset: Option<i64>,
@@ -88,7 +88,7 @@ impl Frontier {
     }
 
     /// True if the subscriber has flushed every unit that has committed.
-    pub fn is_durable(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         self.committed.is_empty()
     }
 

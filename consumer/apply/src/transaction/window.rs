@@ -27,7 +27,7 @@ pub struct GroupLimits {
 
 /// Transactions waiting to become units.
 #[derive(Debug, Default)]
-pub struct Window {
+pub(crate) struct Window {
     transactions: VecDeque<WaitingTransaction>,
     size_bytes: usize,
 }
@@ -64,7 +64,7 @@ impl Window {
     }
 
     /// True if the last transaction is still arriving.
-    pub fn ends_open(&self) -> bool {
+    pub(crate) fn ends_open(&self) -> bool {
         self.transactions
             .back()
             .is_some_and(|last| last.state == State::Receiving)
@@ -94,7 +94,7 @@ impl Window {
     }
 
     /// Removes the open transaction, if there is one, because its remaining pieces will not arrive.
-    pub fn drop_open(&mut self) {
+    pub(crate) fn drop_open(&mut self) {
         if self.ends_open()
             && let Some(last) = self.transactions.pop_back()
         {
@@ -124,7 +124,7 @@ impl Window {
     }
 
     /// The size of the oldest waiting transaction, which is the least that the next unit will use.
-    pub fn next_bytes(&self) -> Option<usize> {
+    pub(crate) fn next_bytes(&self) -> Option<usize> {
         self.transactions.front().map(|first| first.size_bytes)
     }
 

@@ -24,8 +24,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use walbraid_schemas::lsn::Lsn;
-
 use super::encoder::ChangeEncoder;
 use super::flight::UnitInFlight;
 use super::order::{Order, OrderQueue, OrderedAttempt};
@@ -148,6 +146,13 @@ impl Worker {
 
     /// Queues an order.
     pub fn accept(&mut self, order: Order) {
+        if let Order::Run {
+            examine_until: Some(commit_lsn),
+            ..
+        } = order
+        {
+            self.writer.examine_until(commit_lsn);
+        }
         self.orders.push(order);
     }
 
@@ -232,6 +237,7 @@ impl Worker {
                     unit,
                     commit,
                     singly,
+                    ..
                 },
                 WriteStage::Idle,
                 _,

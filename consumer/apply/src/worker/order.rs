@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use walbraid_schemas::Lsn;
+
 use crate::schedule::commit_order::Commit;
 use crate::transaction::unit::{Extension, Unit, UnitId};
 
@@ -19,6 +21,8 @@ pub enum Order {
         commit: Commit,
         /// Whether to use one statement for each change, instead of batches.
         singly: bool,
+        /// If set, unique violations are conflicts in the units up to this commit LSN.
+        examine_until: Option<Lsn>,
     },
     /// Apply the next piece of the open unit, whose transaction is still arriving.
     Extend {

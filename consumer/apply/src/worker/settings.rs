@@ -9,7 +9,7 @@ pub struct Settings {
     /// The worker's ID, which it includes in its events.
     pub id: WorkerId,
     /// The subscriber's major version.
-    pub server_major: u32,
+    pub(crate) server_major: u32,
     /// Whether a row that is not found is an error.
     pub on_missing: OnMissing,
     /// Whether TRUNCATE cascades to referencing tables that the publisher did not truncate.

@@ -1,9 +1,9 @@
 //! An engine that applies lane 0 of two, in dependency order.
 
-use walbraid_apply::protocol::action::{Action, TakeOver};
-use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::engine::{Activity, Config, Watermark};
+use walbraid_apply::protocol::action::{Action, TakeOver};
 use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::envelope::lanes::{Cause, Dependency, LaneInfo, Layout};
 
@@ -30,7 +30,7 @@ fn depends(lane: &mut Lane, previous: u64) {
 
 fn peer_reaches(lane: &mut Lane, reached: u64, timeline: u32) -> Vec<Action> {
     let peer = Watermark::new(Lsn(100), Lsn(reached), timeline);
-    lane.engine.learn(&[Watermark::default(), peer]);
+    lane.step(Event::Watermarks(vec![Watermark::default(), peer]));
     lane.step(Event::Tick)
 }
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::protocol::action::{Action, TakeOver};
-use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::protocol::event::{CommitTag, Event};
-use walbraid_apply::transaction::record::Record;
 use walbraid_apply::change::failure::{Failure, Place, ServerFailure};
+use walbraid_apply::engine::{Config, Engine};
 use walbraid_apply::mapping::{Mapped, MappingError, Target};
-use walbraid_apply::table::relation::{Relation, RelationKind};
+use walbraid_apply::protocol::action::{Action, TakeOver};
+use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::schedule::retry_rule::BackOff;
 use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::table::relation::{Relation, RelationKind};
+use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::envelope::NO_CLAIM;
@@ -95,11 +95,8 @@ impl Lane {
             envelope,
             targets,
             payload: Default::default(),
-            lane_info: None,
+            lane_info: self.info.clone(),
         };
-        if let Some(info) = &self.info {
-            self.engine.announce(&record, info.clone());
-        }
         self.step(Event::Record(Box::new(record)))
     }
 

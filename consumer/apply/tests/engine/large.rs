@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use walbraid_apply::change::failure::{Failure, ServerFailure};
 use walbraid_apply::protocol::action::{Action, Report, TakeOver};
 use walbraid_apply::protocol::event::Event;
-use walbraid_apply::change::failure::{Failure, ServerFailure};
 use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_schemas::StopKind;
 

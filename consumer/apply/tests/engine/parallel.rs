@@ -1,8 +1,8 @@
 //! What the engine answers when several workers apply.
 
-use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::engine::Config;
 use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::pace::Workers;
 use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_apply::schedule::scheduler::WorkerId;

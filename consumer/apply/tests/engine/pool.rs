@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::protocol::action::Action;
-use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::engine::Config;
-use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::mapping::{Mapped, Target};
+use walbraid_apply::protocol::action::Action;
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::pace::Workers;
-use walbraid_apply::table::relation::Relation;
 use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::table::relation::Relation;
 use walbraid_apply::transaction::unit::UnitId;
 use walbraid_schemas::row::{self, Value};
 use walbraid_schemas::{Body, Change, LinkKind, Table};

@@ -2,9 +2,9 @@
 
 use walbraid_apply::protocol::action::{Action, Report, TakeOver};
 use walbraid_apply::protocol::event::{Event, Stored};
+use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::store_call::StoreAct;
-use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Part, StopKind};
 

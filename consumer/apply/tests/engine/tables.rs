@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use walbraid_apply::table::keys::{KeyColumn, KeyIndex, KeySource, KeyType, Keys};
-use walbraid_apply::table::relation::{Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
+use walbraid_apply::table::relation::{
+    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
 use walbraid_schemas::table::{Carrier, Column as Published};
 use walbraid_schemas::{Identity, Table};
 

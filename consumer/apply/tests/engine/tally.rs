@@ -2,8 +2,8 @@
 
 use walbraid_apply::dependency::analyzer::Dependence;
 use walbraid_apply::engine::{Config, Tally};
-use walbraid_apply::table::keys::Firing;
 use walbraid_apply::schedule::pace::Workers;
+use walbraid_apply::table::keys::Firing;
 use walbraid_apply::table::relation::Relation;
 
 use crate::lane::{Lane, config, mapped, position};

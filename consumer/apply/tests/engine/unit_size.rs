@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::protocol::action::Action;
 use walbraid_apply::change::batch::Sharing;
 use walbraid_apply::engine::Config;
-use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::schedule::pace::Workers;
+use walbraid_apply::protocol::action::Action;
+use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
+use walbraid_apply::schedule::pace::Workers;
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::{Body, Change};
 

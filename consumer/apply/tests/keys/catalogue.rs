@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use walbraid_apply::dependency::footprint::{self, Scope, SpaceId};
 use walbraid_apply::keyplan::old::NoOldValues;
-use walbraid_apply::table::keys::{Call, Firing};
 use walbraid_apply::mapping::{MappingError, Target};
+use walbraid_apply::table::keys::{Call, Firing};
 use walbraid_apply::table::relation::{IdentityColumn, RelationKind};
 use walbraid_schemas::Change;
 use walbraid_schemas::row::Value::{Int, NotSent, Null, Text};

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use walbraid_apply::dependency::footprint::{self, Access, Footprint, Scope, SpaceId, Touch};
 use walbraid_apply::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
-use walbraid_apply::table::keys::{ForeignKey, KeyColumn, KeyIndex, KeySource, KeyType, Keys, Reference, Root, TypeForm};
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::table::relation::{Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
+use walbraid_apply::table::keys::{
+    ForeignKey, KeyColumn, KeyIndex, KeySource, KeyType, Keys, Reference, Root, TypeForm,
+};
+use walbraid_apply::table::relation::{
+    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
 use walbraid_apply::transaction::unit::{Piece, Transaction};
 use walbraid_schemas::row::{self, Value};
 use walbraid_schemas::{

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use walbraid_apply::keyplan::old::{NewRow, Old, OldValues};
 use walbraid_apply::dependency::footprint::SpaceId;
+use walbraid_apply::keyplan::old::{NewRow, Old, OldValues};
 use walbraid_apply::old_values::overlay::Overlay;
 use walbraid_schemas::Lsn;
 

@@ -1,7 +1,7 @@
 //! Interleavings of writes, reads and commits, step by step.
 
-use walbraid_apply::keyplan::old::{NewRow, Old, OldValues};
 use walbraid_apply::dependency::footprint::SpaceId;
+use walbraid_apply::keyplan::old::{NewRow, Old, OldValues};
 use walbraid_apply::old_values::overlay::Overlay;
 use walbraid_schemas::Lsn;
 

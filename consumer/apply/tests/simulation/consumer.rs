@@ -3,16 +3,18 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use walbraid_apply::protocol::action::{Action, Report, TakeOver};
-use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::protocol::event::Event;
-use walbraid_apply::transaction::record::Record;
 use walbraid_apply::mapping::{MappingError, Target};
+use walbraid_apply::protocol::action::{Action, Report, TakeOver};
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::schedule::pace::Workers;
-use walbraid_apply::table::relation::{Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
 use walbraid_apply::schedule::retry_rule::BackOff;
 use walbraid_apply::schedule::scheduler::InFlightLimits;
+use walbraid_apply::table::relation::{
+    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
+use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::window::GroupLimits;
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::envelope::{Body, LinkKind};
@@ -327,6 +329,7 @@ impl Consumer {
             Action::ReadPrepared(wanted) => self.questions.ask(wanted),
             Action::ReadOldValues { .. } => panic!("one worker needs no old values"),
             Action::TakeOver { reason } => self.take_over(reason),
+            Action::Remerge => unreachable!("this simulation merges no lanes"),
             Action::Stop(stop) => self.stopped = Some(*stop),
         }
     }
@@ -462,6 +465,7 @@ pub fn name(action: &Action) -> &'static str {
         Action::TakeOver { reason } => reason.reason(),
         Action::Report(Report::NothingPrepared { .. }) => "an end without a PREPARE",
         Action::Report(_) => "a report",
+        Action::Remerge => "a new merge",
         Action::Stop(stop) => stop.kind.name(),
     }
 }

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::protocol::action::Action;
-use walbraid_apply::schedule::commit_order::OnMissing;
-use walbraid_apply::protocol::event::Event;
 use walbraid_apply::change::failure::Failure;
+use walbraid_apply::protocol::action::Action;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_apply::worker::{Next, Order, Peers, Settings, Worker};
@@ -60,8 +60,8 @@ impl Driver {
                 unit,
                 commit,
                 singly,
-examine_until,
-..
+                examine_until,
+                ..
             } => {
                 self.sink.units.insert(unit.id, Unit::clone(&unit));
                 Order::Run {
@@ -69,8 +69,8 @@ examine_until,
                     unit,
                     commit,
                     singly,
-examine_until,
-}
+                    examine_until,
+                }
             }
             Action::Extend {
                 run,

@@ -1,7 +1,7 @@
 //! Drives the engine through its entry point, as the consumer does.
 
-use walbraid_apply::protocol::action::Action;
 use walbraid_apply::engine::Engine;
+use walbraid_apply::protocol::action::Action;
 use walbraid_apply::protocol::event::Event;
 
 /// The actions for one event.

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_apply::change::batch::Run;
-use walbraid_apply::sql::parameters::{Parameters, Values};
-use walbraid_apply::protocol::event::Event;
 use walbraid_apply::change::failure::Place;
-use walbraid_apply::transaction::store_call::StoreCall;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::sql::parameters::{Parameters, Values};
 use walbraid_apply::sql::statement::Statement;
+use walbraid_apply::transaction::store_call::StoreCall;
 use walbraid_apply::transaction::unit::{Ending, Piece, Unit, UnitId};
 use walbraid_apply::worker::{Prepared, Sink, StoreRequest, Summary};
 use walbraid_schemas::envelope::Change;

@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use walbraid_apply::transaction::record::Record;
 use walbraid_apply::protocol::event::Stored;
-use walbraid_apply::transaction::store_call::{StoreAct, StoreCall};
 use walbraid_apply::transaction::prepared::Wanted;
+use walbraid_apply::transaction::record::Record;
+use walbraid_apply::transaction::store_call::{StoreAct, StoreCall};
 
 #[derive(Clone, Debug, PartialEq)]
 enum Entry {

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::change::batch::{COPY_ROWS_MIN, Form, Gathering, JOIN_ROWS_MAX, JOIN_ROWS_MIN, Rows, Run, Sharing, copy_row};
+use walbraid_apply::change::batch::{
+    COPY_ROWS_MIN, Form, Gathering, JOIN_ROWS_MAX, JOIN_ROWS_MIN, Rows, Run, Sharing, copy_row,
+};
 use walbraid_apply::change::binding::Builder;
 use walbraid_apply::change::failure::Place;
-use walbraid_apply::table::keys::Call;
 use walbraid_apply::mapping::Target;
-use walbraid_apply::table::relation::{Hindrances, Relation, RelationKind};
 use walbraid_apply::sql::statement::Mask;
+use walbraid_apply::table::keys::Call;
+use walbraid_apply::table::relation::{Hindrances, Relation, RelationKind};
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::row::Value;
 use walbraid_schemas::table::{Identity, Table};

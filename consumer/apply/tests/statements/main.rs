@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_apply::change::binding::{BuildError, Builder};
-use walbraid_apply::mapping::{Mapped, MappingError};
 use walbraid_apply::change::missing::Missing;
-use walbraid_apply::table::relation::{RelationKind, Whole};
+use walbraid_apply::mapping::{Mapped, MappingError};
 use walbraid_apply::sql::statement::Expect;
+use walbraid_apply::table::relation::{RelationKind, Whole};
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::row::Value;
 use walbraid_schemas::table::{Identity, Table};

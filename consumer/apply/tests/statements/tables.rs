@@ -5,8 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use walbraid_apply::change::binding::Builder;
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::table::relation::{Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
 use walbraid_apply::sql::statement::Statement;
+use walbraid_apply::table::relation::{
+    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
 use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
 use walbraid_schemas::row::{self, Value};
 use walbraid_schemas::table::{Carrier, Column as Published, Identity, Table};

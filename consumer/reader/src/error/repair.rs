@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use walbraid_schemas::process::backoff::BackOff;
 use walbraid_schemas::error::Stop;
+use walbraid_schemas::process::backoff::BackOff;
 
 /// The pauses between attempts. `walbraid wait` allows 10 s for one that follows a repair.
 const BACK_OFF: BackOff = BackOff {
@@ -19,8 +19,7 @@ pub const FIXED_AFTER_IDLE: Duration = Duration::from_secs(5);
 
 /// Whether two attempts met the same error.
 pub fn is_same_error(one: &Stop, other: &Stop) -> bool {
-    one.detail == other.detail && one.hint == other.hint
-        && one.identify() == other.identify()
+    one.detail == other.detail && one.hint == other.hint && one.identify() == other.identify()
 }
 
 /// The consecutive attempts that failed with one error.
@@ -35,8 +34,8 @@ impl RepairAttempts {
     pub fn count_failure(earlier: Option<&Self>, stop: Stop) -> Self {
         let repeated = earlier.filter(|earlier| is_same_error(&earlier.stop, &stop));
         let count = repeated.map_or(1, |earlier| earlier.count.saturating_add(1));
-Self { stop, count }
-}
+        Self { stop, count }
+    }
 
     /// Whether the error is new, and so has to be logged.
     pub fn is_new(&self) -> bool {

@@ -22,7 +22,7 @@ use walbraid_kafka::error::{Error, classify_call, refusal};
 use crate::error::Failure;
 
 /// Properties the consumer sets itself; a configuration that names one is refused.
-pub const FORCED: &[&str] = &[
+pub(crate) const FORCED: &[&str] = &[
     "auto.offset.reset",
     "enable.auto.commit",
     "enable.auto.offset.store",
@@ -127,7 +127,7 @@ impl Clients {
     }
 
     /// The configuration of a client that looks at single records: it fetches little at a time.
-    pub fn looker(&self) -> ClientConfig {
+    pub(crate) fn looker(&self) -> ClientConfig {
         let mut config = self.reader();
         client::limit_fetch(&mut config, self.scale_fetch(SMALL_FETCH_BYTES));
         config
@@ -164,7 +164,7 @@ impl Clients {
 /// The reader's context: it listens to the log, and remembers that the client was refused. Calls
 /// that fail for it say only that no broker answers.
 #[derive(Debug, Default)]
-pub struct ReaderContext {
+pub(crate) struct ReaderContext {
     refused: Mutex<Option<Error>>,
     told_of_foreign: AtomicBool,
     has_timed_out: AtomicBool,
@@ -226,8 +226,8 @@ impl ClientContext for ReaderContext {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        if let Some(refused) = classify_refusal(client::on_error(&error, reason), reason) {
-            *self.refusal() = Some(refused);
+        if let Some(refused) = refusal(client::on_error(&error, reason), reason) {
+            *self.refusal() = Some(refused.into());
         }
     }
 }

@@ -95,7 +95,9 @@ pub struct Fetch {
 
 impl Fetch {
     /// Runs `read` on a thread, with the sender of the batches and the signal to stop.
-    fn spawn(read: impl FnOnce(&mpsc::Sender<FetchedBatch>, &CancellationToken) + Send + 'static) -> Self {
+    fn spawn(
+        read: impl FnOnce(&mpsc::Sender<FetchedBatch>, &CancellationToken) + Send + 'static,
+    ) -> Self {
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
         let stop = CancellationToken::new();
         Self {
@@ -334,7 +336,7 @@ trait RecordSource {
 }
 
 /// The body of a fetch thread.
-fn run<B: From<FetchedBatch>>(
+fn run(
     mut source: impl RecordSource,
     mut switch: ClientSwitch,
     stop: &CancellationToken,
@@ -347,13 +349,13 @@ fn run<B: From<FetchedBatch>>(
     drop(source);
 }
 
-fn send_batches<B: From<FetchedBatch>>(
+fn send_batches(
     source: &mut impl RecordSource,
     switch: &mut ClientSwitch,
     stop: &CancellationToken,
     sender: &mpsc::Sender<FetchedBatch>,
 ) {
-    let send = |batch: FetchedBatch| sender.blocking_send(batch.into());
+    let send = |batch: FetchedBatch| sender.blocking_send(batch);
     let mut unknown = UnknownTopicCount::default();
     let mut in_trouble_since: Option<Instant> = None;
     // An error that may concern only one connection. It is reported if Kafka then does not answer.

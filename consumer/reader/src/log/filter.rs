@@ -9,12 +9,11 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
-use walbraid_kafka::client::read_headers;
-use walbraid_kafka::topic::{report_unreadable_batch, check_version};
-use walbraid_schemas::envelope::{self, Envelope};
-use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind};
+use walbraid_kafka::topic::{check_version, report_unreadable_batch};
 use walbraid_schemas::avro::frame;
 use walbraid_schemas::envelope::headers;
+use walbraid_schemas::envelope::{self, Envelope};
+use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind};
 
 use crate::log::record::FetchedRecord;
 
@@ -39,10 +38,7 @@ pub(crate) struct StreamRecordFilter {
 
 impl StreamRecordFilter {
     /// A filter for a read that starts at `offset`.
-    pub(crate) fn new(
-        incarnation: Option<Incarnation>,
-        offset: i64,
-    ) -> StreamRecordFilter {
+    pub(crate) fn new(incarnation: Option<Incarnation>, offset: i64) -> StreamRecordFilter {
         StreamRecordFilter {
             own: incarnation.map(|own| (own, headers::key("", own))),
             absent_from: offset,
@@ -91,7 +87,7 @@ impl StreamRecordFilter {
 
     /// Whether a poll's error reports an unreadable batch. If so, [`Self::error`] names it.
     pub(crate) fn is_unreadable(&mut self, error: &KafkaError, topic: &str, lane: i32) -> bool {
-self.unsupported = report_unreadable_batch(error, topic, lane, self.next_offset);
+        self.unsupported = report_unreadable_batch(error, topic, lane, self.next_offset);
         self.unsupported.is_some()
     }
 

@@ -25,8 +25,8 @@
 //! a standby does not have to wait for the session timeout.
 
 use std::os::unix::net::UnixDatagram;
-use std::sync::{Arc, mpsc as std_mpsc};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc as std_mpsc};
 use std::time::{Duration, Instant};
 
 use rdkafka::bindings::rd_kafka_resp_err_t as RespErr;
@@ -290,7 +290,7 @@ fn poll(consumer: &Arc<BaseConsumer<MemberContext>>, topic: &str, stop: &Cancell
 }
 
 /// Carries what librdkafka calls back to the pipeline.
-pub struct MemberContext {
+pub(crate) struct MemberContext {
     events: mpsc::UnboundedSender<Membership>,
     in_trouble: AtomicBool,
     /// Whether to leave the group before the client closes.

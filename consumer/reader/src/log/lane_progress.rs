@@ -6,12 +6,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use walbraid_apply::transaction::unit::Unit;
+use prometheus_client::metrics::counter::Counter;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::chain::merge::Source;
 use walbraid_schemas::{LinkKind, Lsn, Part};
-
-use crate::metrics::LaneMetrics;
 
 /// The durable progress of one lane.
 #[derive(Clone, Debug)]
@@ -26,7 +24,8 @@ pub struct LaneProgress {
     pub offset: Option<i64>,
     pub commit_time_us: Option<i64>,
     pub transactions: i64,
-    pub metrics: LaneMetrics,
+    /// The metric of the lane's durable transactions.
+    pub transaction_counter: Counter,
 }
 
 /// A link that is not known to be durable.
@@ -103,9 +102,8 @@ impl LaneProgressMap {
             }));
     }
 
-    /// Records the extent of a unit before a worker receives it.
-    pub fn begin_unit(&self, unit: &Unit) {
-        let mut offsets = unit.transactions.iter().map(|one| one.first_offset);
+    /// Records a unit, by the first offset of each transaction, before a worker receives it.
+    pub fn begin_unit(&self, mut offsets: impl Iterator<Item = i64>) {
         let mut entries = self.lock();
         entries.unit_starts.extend(offsets.next());
         for inner in offsets {
@@ -159,7 +157,7 @@ impl LaneProgressMap {
             lane.commit_time_us = Some(link.commit_time_us).filter(|time| *time != 0);
             lane.transactions += i64::from(link.is_transaction);
             let transactions = u64::from(link.is_transaction);
-            lane.metrics.transactions.inc_by(transactions);
+            lane.transaction_counter.inc_by(transactions);
         }
         entries.unit_starts = entries.unit_starts.split_off(&(retired + 1));
     }

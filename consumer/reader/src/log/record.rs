@@ -5,11 +5,13 @@
 use bytes::Bytes;
 use rdkafka::message::{BorrowedMessage, Message};
 use walbraid_kafka::client::read_headers;
+use walbraid_schemas::Body;
+use walbraid_schemas::avro::frame;
+use walbraid_schemas::envelope::headers::REMEDY;
 use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
 use walbraid_schemas::envelope::schema_copy::{HEADER_PREFIX, PartPosition};
-use walbraid_schemas::{Envelope, Stop, StopKind, inventory};
 use walbraid_schemas::envelope::{self, sequences};
-use walbraid_schemas::avro::frame;
+use walbraid_schemas::{Envelope, Stop, StopKind, inventory};
 
 use crate::error::Failure;
 use crate::log::release::ReadingEnd;
@@ -58,6 +60,14 @@ impl FetchedRecord {
                 };
                 list.push(value.to_vec());
             }
+        }
+        if let Ok(Envelope {
+            body: Body::Notice(notice),
+            ..
+        }) = &mut record.envelope
+        {
+            let header = read_headers(message).find(|(name, _)| *name == REMEDY);
+            notice.read_remedy_header(header.map(|(_, value)| value));
         }
         record.position = Some(PartPosition {
             partition: message.partition(),

@@ -47,7 +47,7 @@ pub struct ReleaseRule {
 
 impl ReleaseRule {
     /// Whether any record can be refused.
-    pub fn holds_records(&self) -> bool {
+    pub(crate) fn holds_records(&self) -> bool {
         !self.delay.is_zero() || self.limit != ApplyLimit::default()
     }
 }

@@ -15,19 +15,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use lru::LruCache;
 use tokio_util::sync::CancellationToken;
-use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
+use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::topic::SchemaScan;
+use walbraid_kafka::topic::TopicConfig;
+use walbraid_schemas::envelope::schema_copy::{Collector, PartPosition};
 use walbraid_schemas::envelope::{TableRef, Version};
 use walbraid_schemas::error::{Stop, StopKind};
-use walbraid_schemas::recent::RecentMap;
-use walbraid_schemas::envelope::schema_copy::{Collector, PartPosition};
+use walbraid_schemas::process::CACHED_TABLES_MAX;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::table::Table;
 
-use crate::config::Registry;
+use crate::error::RetryCounter;
 use crate::error::{Cause, Failure, Retry, Trouble};
-use crate::metrics::LaneMetrics;
 
 /// How long an unknown id is retried, since a registry replica may lag.
 const UNKNOWN_WAIT: Duration = Duration::from_secs(15);
@@ -52,7 +53,7 @@ pub struct Tables {
     position: Option<PartPosition>,
     schema_map: SchemaMap,
     /// The tables as `schema_map` names them.
-    tables: RecentMap<TableRef, Arc<Table>>,
+    tables: LruCache<TableRef, Arc<Table>>,
     /// The copies that were read or searched for, with the publisher's names.
     recovered: Collector,
     envelopes: Vec<i32>,
@@ -63,27 +64,19 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// An empty cache that uses only the registry.
-    pub fn new(config: &Registry, topic: &str) -> Result<Self, Failure> {
-        let options = RegistryOptions::default();
-        Self::with_options(config, &options, topic, None, SchemaMap::default())
-    }
-
     /// An empty cache that falls back on `copies`, and names the tables by `schema_map`.
-    pub fn with_options(
-        config: &Registry,
-        options: &RegistryOptions,
-        topic: &str,
+    pub fn new(
+        config: &TopicConfig,
         copies: Option<SchemaScan>,
         schema_map: SchemaMap,
     ) -> Result<Self, Failure> {
         Ok(Self {
-            registry: RegistryClient::open_optional(config, options, topic)
+            registry: RegistryClient::open_optional(&config.registry, &config.topic)
                 .map_err(Failure::Definite)?,
             copies,
             position: None,
             schema_map,
-            tables: RecentMap::default(),
+            tables: LruCache::sparse(CACHED_TABLES_MAX),
             recovered: Collector::default(),
             envelopes: Vec::new(),
             trouble: Trouble::default(),
@@ -124,7 +117,7 @@ impl Tables {
         &mut self,
         wanted: &TableRef,
         shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Arc<Table>, Failure> {
         if let Some(table) = self.tables.get(wanted) {
             return Ok(Arc::clone(table));
@@ -185,8 +178,7 @@ impl Tables {
 
     fn keep(&mut self, reference: TableRef, published: Arc<Table>) -> Arc<Table> {
         let table = OnPublisher::new(published).rename(&self.schema_map);
-        self.tables.insert(reference, Arc::clone(&table));
-        self.tables.trim();
+        self.tables.put(reference, Arc::clone(&table));
         table
     }
 
@@ -197,7 +189,7 @@ impl Tables {
         id: i32,
         is_read: bool,
         shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<(), Failure> {
         if self.find_registry(id).is_none() {
             // The version header has been checked, and the caller reports an undecodable record.
@@ -227,7 +219,7 @@ impl Tables {
     async fn load(
         &mut self,
         wanted: &TableRef,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Arc<Table>, Failure> {
         if let Some(schema) = self
             .schema(wanted.schema_id, Duration::ZERO, metrics)
@@ -262,7 +254,7 @@ impl Tables {
     async fn search_topic(
         &self,
         wanted: &TableRef,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Option<Collector>, Failure> {
         let Some(copies) = &self.copies else {
             return Ok(None);
@@ -280,7 +272,7 @@ impl Tables {
     async fn search_registry(
         &self,
         wanted: &TableRef,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Collector, Failure> {
         let mut found = Collector::default();
         if let Some(schema) = self.schema(wanted.schema_id, UNKNOWN_WAIT, metrics).await? {
@@ -306,7 +298,7 @@ impl Tables {
         &self,
         id: i32,
         wait: Duration,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Option<String>, Failure> {
         let Some(registry) = self.find_registry(id) else {
             return Ok(None);
@@ -347,7 +339,7 @@ impl Tables {
 
 async fn until_done<T, F: Future<Output = Result<T, Failure>>>(
     mut retry: Retry,
-    metrics: &LaneMetrics,
+    metrics: &dyn RetryCounter,
     attempt: impl Fn() -> F,
 ) -> Result<T, Failure> {
     loop {

@@ -2,8 +2,8 @@
 //! alone.
 
 use walbraid_schemas::RECREATE_STREAM;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{SET_UP_OR_RESYNC, Stop, StopKind};
+use walbraid_schemas::lsn::Lsn;
 
 use crate::error::Failure;
 

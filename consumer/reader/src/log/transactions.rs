@@ -19,11 +19,11 @@ use bytes::BytesMut;
 use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::topic::SchemaScan;
-use walbraid_schemas::envelope::change_lsns::take_lsns;
-use walbraid_schemas::inventory::Inventory;
-use walbraid_schemas::envelope::lanes::Layout;
 use walbraid_schemas::chain::merge::Merge;
+use walbraid_schemas::envelope::change_lsns::take_lsns;
+use walbraid_schemas::envelope::lanes::Layout;
 use walbraid_schemas::envelope::schema_copy::PartPosition;
+use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, TableRef, envelope};
@@ -32,15 +32,14 @@ use self::lane::LaneReader;
 use self::partition::PartitionReader;
 use self::position::LanePosition;
 pub use self::position::ReadPosition;
-use crate::config::{Config, Options};
 use crate::error::{Cause, Failure, Transient, Trouble};
 use crate::log::client::Clients;
 use crate::log::fetch::Reader;
 use crate::log::table_cache::Tables;
 use crate::log::topic;
-use crate::metrics::{LaneMetrics, Metrics};
+use walbraid_kafka::topic::TopicConfig;
 
-/// The smallest queue of a lane's client. The lanes share that of `consumer.memory_bytes`.
+/// The smallest queue of a lane's client. The lanes share `reader_queue_bytes`.
 const QUEUE_BYTES: usize = 2 << 20;
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(20);
 const FOLLOW_POLL: Duration = Duration::from_millis(20);
@@ -96,21 +95,20 @@ pub struct TransactionReader {
     fragments: BytesMut,
     tables: Tables,
     trouble: Trouble,
-    metrics: LaneMetrics,
 }
 
-fn build_clients(config: &Config) -> Clients {
+fn build_clients(config: &TopicConfig) -> Clients {
     Clients {
-        properties: config.kafka.properties.clone(),
-        group_id: config.group_id(),
+        properties: config.properties.clone(),
+        group_id: config.group_id.clone(),
         queue_bytes: QUEUE_BYTES,
     }
 }
 
 /// For a topic without transactions and heartbeats. Fails temporarily if retention has removed
 /// them, because only the producer's next record shows whether a reader has missed any.
-pub async fn refuse_expired_topic(config: &Config) -> Result<(), Failure> {
-    let topic = &config.kafka.topic;
+pub async fn refuse_expired_topic(config: &TopicConfig) -> Result<(), Failure> {
+    let topic = &config.topic;
     let partition = PartitionReader::open(&build_clients(config), topic, 0).await?;
     if partition.offsets.start == 0 {
         return Ok(());
@@ -128,13 +126,11 @@ impl TransactionReader {
     /// Starts reading without a position. With `follows`, the reader waits for new transactions.
     /// Returns `None` if the topic has no records of walbraid.
     pub async fn open(
-        config: &Config,
-        options: &Options,
+        config: &TopicConfig,
         start: Start,
         follows: bool,
     ) -> Result<Option<Self>, Failure> {
-        let Some((mut reader, layout)) = Self::connect(config, options, start, follows).await?
-        else {
+        let Some((mut reader, layout)) = Self::connect(config, start, follows).await? else {
             return Ok(None);
         };
         reader.add_lanes(layout).await?;
@@ -152,17 +148,16 @@ impl TransactionReader {
 
     /// Continues with the transaction after `position`. Fails if the stream has been recreated.
     pub async fn resume(
-        config: &Config,
-        options: &Options,
+        config: &TopicConfig,
         position: &ReadPosition,
         follows: bool,
     ) -> Result<Self, Failure> {
         let start = Start::After(position.end_lsn);
-        let connected = Self::connect(config, options, start, follows).await?;
+        let connected = Self::connect(config, start, follows).await?;
         if connected.is_none() {
             refuse_expired_topic(config).await?;
         }
-        let emptied = || Failure::Definite(topic::emptied(&config.kafka.topic));
+        let emptied = || Failure::Definite(topic::emptied(&config.topic));
         let (mut reader, _) = connected.ok_or_else(emptied)?;
         position.require_incarnation(reader.incarnation)?;
         reader.first_start_lsn = position.start_lsn;
@@ -222,12 +217,11 @@ impl TransactionReader {
 
     /// A reader without lanes, and the newest layout of the topic.
     async fn connect(
-        config: &Config,
-        options: &Options,
+        config: &TopicConfig,
         start: Start,
         follows: bool,
     ) -> Result<Option<(Self, Layout)>, Failure> {
-        let topic = config.kafka.topic.clone();
+        let topic = config.topic.clone();
         let mut clients = build_clients(config);
         let probe = Reader::open(&clients, &topic, 0)?;
         let request = Box::pin(async move { probe.partitions().await });
@@ -251,7 +245,7 @@ impl TransactionReader {
             return Ok(None);
         };
         let lanes = newest.layout.lanes.max(1) as usize;
-        clients.queue_bytes = (config.queue_bytes() / lanes).max(QUEUE_BYTES);
+        clients.queue_bytes = (config.reader_queue_bytes / lanes).max(QUEUE_BYTES);
         let after = match start {
             Start::After(lsn) => Some(lsn),
             Start::End => Some(
@@ -263,8 +257,7 @@ impl TransactionReader {
             Start::Lsn(_) | Start::Recent(_) => None,
         };
         let copies = Some(SchemaScan::new(clients.reader(), &topic, 0));
-        let (registry, unmapped) = (&config.registry, SchemaMap::default());
-        let tables = Tables::with_options(registry, &options.registry, &topic, copies, unmapped)?;
+        let tables = Tables::new(config, copies, SchemaMap::default())?;
         let trouble = Trouble::default();
         let reader = Self {
             clients,
@@ -281,7 +274,6 @@ impl TransactionReader {
             fragments: BytesMut::new(),
             tables: tables.seen(trouble.clone()),
             trouble,
-            metrics: Metrics::new(&config.stream, &mut Default::default()).lane(0),
         };
         Ok(Some((reader, newest.layout)))
     }
@@ -434,7 +426,7 @@ impl TransactionReader {
 
     async fn read_registered(&mut self, wanted: &TableRef) -> Result<Arc<Table>, Failure> {
         let never = CancellationToken::new();
-        let table = self.tables.get(wanted, &never, &self.metrics);
+        let table = self.tables.get(wanted, &never, &());
         let table = tokio::time::timeout(REGISTRY_TIMEOUT, table).await;
         table.map_err(|_| {
             let message = format!("cannot read schema {} from the registry", wanted.schema_id);

@@ -42,9 +42,9 @@ pub(super) async fn read_holders(
 fn zip_grants(
     roles: Vec<Option<String>>,
     privileges: Vec<String>,
-    options: Vec<bool>,
+    replication: Vec<bool>,
 ) -> Vec<RoleGrant> {
-    let grants = roles.into_iter().zip(privileges).zip(options);
+    let grants = roles.into_iter().zip(privileges).zip(replication);
     let grants = grants.map(|((role, privilege), is_grantable)| {
         let mut grant = RoleGrant::default();
         (grant.role, grant.privilege, grant.is_grantable) = (role, privilege, is_grantable);

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use walbraid_catalog::{ObjectLabel, former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, ReportedName, SchemaChange};
-use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::store::schema_maps::{self, describe_foreign_target};
@@ -41,7 +41,7 @@ impl StreamBoundary {
         session: &Session,
         context: &DdlContext,
     ) -> Result<Self, Failure> {
-        let map = context.options.schema_map.clone();
+        let map = context.config.replication.schema_map.clone();
         let (mut foreign, mut former_names) = (BTreeMap::new(), Vec::new());
         for stored in schema_maps::list(session).await? {
             for (_, target) in stored.map.pairs() {
@@ -104,7 +104,8 @@ impl StreamBoundary {
         if !self.map.is_empty() {
             omit_cast_drops(change);
         }
-        let is_excluded = |one: &ChangeSubject| context.options.excludes(&one.schema, &one.name);
+        let is_excluded =
+            |one: &ChangeSubject| context.config.replication.excludes(&one.schema, &one.name);
         self.omit_closed(change, is_excluded)
             .map_err(Failure::Definite)
     }
@@ -232,9 +233,9 @@ impl StreamBoundary {
         copies: &mut CopyLedger,
         subject: &ChangeSubject,
     ) -> Result<bool, Failure> {
-        let (name, options) = (subject.name.as_str(), &context.options);
+        let (name, replication) = (subject.name.as_str(), &context.config.replication);
         let sets_owner =
-            is_trusted(subject, options) && !subject.is_needed && !subject.objects.is_empty();
+            is_trusted(subject, replication) && !subject.is_needed && !subject.objects.is_empty();
         let is_unmapped = !self.map.is_empty() && self.map.to_publisher(name) == Some(name);
         if !sets_owner || !is_unmapped || self.foreign.contains_key(name) {
             return Ok(false);
@@ -246,7 +247,7 @@ impl StreamBoundary {
             return Ok(false);
         }
         let writers = copies.read_writers(session, context).await?;
-        let mut shared = writers.list_replicated(options).into_iter();
+        let mut shared = writers.list_replicated(replication).into_iter();
         Ok(row.try_get::<_, bool>(1)? || shared.any(|(table, _)| table.schema == name))
     }
 }

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use walbraid_catalog::ObjectLabel;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
-use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sql::quote::identifier;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_subscriber::database::catalog::Session;
 
 use super::{build_report, create_missing_schema, is_trusted};
@@ -43,10 +43,10 @@ enum ExtensionAction {
 /// names are the same on both servers, and the rest.
 pub(in crate::ddl) async fn take_extensions(
     session: &Session,
-    options: &Options,
+    replication: &ReplicationSettings,
     change: OnPublisher<SchemaChange>,
 ) -> Result<(Option<SchemaChange>, OnPublisher<SchemaChange>), Failure> {
-    let map = &options.schema_map;
+    let map = &replication.schema_map;
     if map.is_empty() {
         return Ok((None, change));
     }
@@ -79,7 +79,7 @@ pub(in crate::ddl) async fn take_extensions(
                 rest.subjects
                     .extract_if(.., |one| keeps_name && is_home(one)),
             );
-            if is_trusted(&subject, options) && !first.subjects.iter().any(is_home) {
+            if is_trusted(&subject, replication) && !first.subjects.iter().any(is_home) {
                 create_missing_schema(session, schema).await?;
             }
         }

@@ -52,7 +52,7 @@ pub(super) async fn withhold_domain_defaults(
 impl ChangeApplier<'_> {
     /// Reports such routines, if the change has replaced them or has added a use of them.
     pub(in crate::ddl) async fn report_former_names(&mut self) -> Result<(), Failure> {
-        let (map, change) = (&self.context.options.schema_map, self.change);
+        let (map, change) = (&self.context.config.replication.schema_map, self.change);
         if map.is_empty() {
             return Ok(());
         }

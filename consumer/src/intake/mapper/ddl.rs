@@ -151,7 +151,7 @@ impl RecordMapper {
                     is_skippable: true,
                     cause: stop.message.clone(),
                 };
-Err(Failure::Definite(stop.at_transaction(failed)))
+                Err(Failure::Definite(stop.at_transaction(failed)))
             }
             (failure @ (Failure::Shutdown | Failure::Definite(_)), _) => Err(failure),
             (failure, _) => Err(end_epoch(Some(failure), outlet).await),
@@ -244,7 +244,7 @@ Err(Failure::Definite(stop.at_transaction(failed)))
         for subject in changes.flat_map(|change| change.into_publisher_names().subjects) {
             if let Some(target) = subject.target.clone().filter(|_| !subject.is_dropped()) {
                 let target =
-                    OnPublisher::new(target).rename(&self.catalog.rules.options.schema_map);
+                    OnPublisher::new(target).rename(&self.catalog.rules.replication.schema_map);
                 self.marks
                     .tracker
                     .mark_skipped(target, Some(part.commit_lsn));
@@ -317,14 +317,14 @@ Err(Failure::Definite(stop.at_transaction(failed)))
         let Some(ddl) = &mut self.ddl else {
             return Ok(());
         };
-        let (stream, options) = (&ddl.context.config.stream, &ddl.context.options);
+        let (stream, replication) = (&ddl.context.config.stream, &ddl.context.config.replication);
         let (limit, known) = (self.catalog.session.answer_limit, ddl.mapped_after);
         let read = async {
             let session = self.catalog.session.take().await?;
             let applied = ddl::last_applied(&session, stream).await?;
             let mut parked = None;
             if known != Some(applied) {
-                parked = Some(gate::read_parked(&session, stream, options).await?);
+                parked = Some(gate::read_parked(&session, stream, replication).await?);
             }
             self.catalog.session.put_back(session);
             Ok((applied, parked))

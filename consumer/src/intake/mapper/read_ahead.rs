@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::record::FetchedRecord;
-use walbraid_schemas::envelope::{LinkKind, Part, TableRef};
 use walbraid_schemas::envelope::schema_copy::Collector;
+use walbraid_schemas::envelope::{LinkKind, Part, TableRef};
 use walbraid_schemas::table::Table;
 
 use super::RecordMapper;

@@ -74,16 +74,17 @@ impl RecordMapper {
             let limit = catalog.session.answer_limit;
             let attempt = async {
                 let sql = catalog.session.take().await?;
-                let (options, cascades) = (&catalog.rules.options, catalog.rules.truncate_cascade);
+                let (replication, cascades) =
+                    (&catalog.rules.replication, catalog.rules.truncate_cascade);
                 let (writers, read_at) = match catalog.writers.take() {
                     Some(cached) if cached.1.elapsed() < WRITERS_LIFETIME => cached,
                     _ => (
-                        OtherWriters::read(&sql, stream, options).await?,
+                        OtherWriters::read(&sql, stream, replication).await?,
                         Instant::now(),
                     ),
                 };
                 for (table, mapped) in &tables {
-                    (writers.guard_truncate(&sql, options, (table, mapped), cascades)).await?;
+                    (writers.guard_truncate(&sql, replication, (table, mapped), cascades)).await?;
                 }
                 catalog.writers = Some((writers, read_at));
                 catalog.session.put_back(sql);

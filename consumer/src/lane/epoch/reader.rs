@@ -99,7 +99,9 @@ impl LogReader {
 
     /// Starts the mapper task.
     pub(super) fn start(&mut self, start: Start) -> Result<(), Failure> {
-        let fetch = self.reader.fetch(Some(self.position.incarnation), start.offset)?;
+        let fetch = self
+            .reader
+            .fetch(Some(self.position.incarnation), start.offset)?;
         self.map(fetch, start.in_chain())
     }
 

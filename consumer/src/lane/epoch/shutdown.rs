@@ -9,7 +9,7 @@ use walbraid_subscriber::store::lanes::state::LaneState;
 
 use super::{Epoch, EpochEnd};
 use crate::lane::isolation::Replan;
-use crate::lane::stop_retry::{is_retried, waits_for_repair, advise};
+use crate::lane::stop_retry::{advise, is_retried, waits_for_repair};
 
 /// How long the last flush may take, the last offset commit, and the word why a lane is not
 /// applied: none is needed for what is right, and whoever asked for the end waits.
@@ -54,7 +54,7 @@ impl Epoch<'_> {
             Ok(EpochEnd::Finished | EpochEnd::InputEnded(_)) => Some(self.given_back()),
             Ok(EpochEnd::Paused) => Some(LaneState::Running),
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
-                Some(LaneState::Stopped(stop.clone()))
+                Some(LaneState::Stopped(advise(stop, will_retry)))
             }
             Ok(EpochEnd::Remerge | EpochEnd::Replan(_)) => Some(LaneState::Running),
             // The subscriber's sessions are sound.

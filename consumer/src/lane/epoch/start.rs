@@ -41,7 +41,7 @@ use crate::lane::maintenance::{Maintenance, TableCleanup};
 use crate::lane::peers::PeerConnection;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
-use crate::lane::stop_retry::{waits_for_repair, advise};
+use crate::lane::stop_retry::{advise, waits_for_repair};
 use crate::table_sync::gate::GateWatch;
 use crate::worker::loss::SessionErrorSlot;
 use crate::worker::pool::{BundleConfig, PoolConfig, WorkerPool};
@@ -55,9 +55,9 @@ pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
                 true => LaneState::Retrying {
                     reason: stop.message.clone(),
                 },
-false => LaneState::Stopped(advise(stop, waits_for_repair(lane, stop.kind))),
-};
-state.write(&sql, lane.owner, &lane.member).await?;
+                false => LaneState::Stopped(advise(stop, waits_for_repair(lane, stop.kind))),
+            };
+            state.write(&sql, lane.owner, &lane.member).await?;
         }
         Ok::<_, Failure>(sql.close().await?)
     };
@@ -113,7 +113,11 @@ impl<'a> Epoch<'a> {
             maintenance: Maintenance {
                 recordings,
                 conflicts,
-                gate: GateWatch::new(&lane.options, &lane.wake_loader, &lane.wake_index_builder),
+                gate: GateWatch::new(
+                    &lane.config.replication,
+                    &lane.wake_loader,
+                    &lane.wake_index_builder,
+                ),
                 store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
                 explainer: ExplainWriter::new(explained_seen, lane.since),
                 cleanup: TableCleanup::new(lane.metrics.clone()),
@@ -222,6 +226,7 @@ fn resume_engine(
 
 fn bundle_rows(lane: &LaneContext, owned: &OwnedBundle) -> Option<BundleRows> {
     Some(BundleRows {
+        metrics: Vec::from_iter(lane.lane_metrics.iter().map(|(_, one)| one.clone())),
         ledger: owned.ledger.clone()?,
         owner: lane.owner,
     })
@@ -234,7 +239,7 @@ async fn start_conflicts(
     sql: &Sql,
 ) -> Result<ConflictRecorder, Failure> {
     let (config, limit) = (&lane.config, lane.config.subscriber.answer_limit());
-    let recorder = ConflictRecorder::start(sql, config, &lane.options, lane.number, &lane.metrics);
+    let recorder = ConflictRecorder::start(sql, config, lane.number, &lane.metrics);
     let recorder = in_time(limit, recorder).await?;
     if let Some(mapper) = &mut retained.mapper {
         let skips = in_time(limit, requested_skips(sql, &config.stream)).await?;
@@ -253,7 +258,10 @@ async fn worker_origins(
 ) -> Result<Option<LaneOrigins>, Failure> {
     let limit = lane.config.subscriber.answer_limit();
     let privileges = in_time(limit, async { Ok(OriginPrivileges::read(sql).await?) }).await?;
-    if let Some(stop) = privileges.finding(lane.options.needs_origins()).stop() {
+    if let Some(stop) = privileges
+        .finding(lane.config.replication.needs_origins())
+        .stop()
+    {
         return Err(Failure::Definite(stop.clone()));
     }
     let used_before = std::mem::replace(&mut retained.uses_origins, privileges.are_sufficient());
@@ -263,7 +271,8 @@ async fn worker_origins(
         }
         return Ok(None);
     }
-    if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.options.needs_origins() {
+    if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.config.replication.needs_origins()
+    {
         tracing::warn!(
             event = "no_free_origin",
             lane = lane.number,
@@ -274,7 +283,7 @@ async fn worker_origins(
         return Ok(None);
     }
     let origins = streams::origins(lane.database_oid, &lane.stream, 0);
-    if lane.bundle.has_peers() || lane.options.conflicts.reads_origins() {
+    if lane.bundle.has_peers() || lane.config.replication.conflicts.reads_origins() {
         // Other engines may be using any of them, or rows refer to them.
         return Ok(Some(origins));
     }
@@ -312,7 +321,7 @@ async fn open(
         origins,
         metrics: &lane.metrics,
         conflicts: conflicts.inbox.clone(),
-        keeps_origins: lane.options.conflicts.reads_origins(),
+        keeps_origins: lane.config.replication.conflicts.reads_origins(),
     };
     let catalog = async {
         // Several workers may compete with it for the last connections.

@@ -4,10 +4,10 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use walbraid_reader::config::Rules;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::chain::{Position, merge};
+use walbraid_subscriber::config::Rules;
 use walbraid_subscriber::database::fence::{self, LaneKey, Ownership, Taken};
 use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus};
@@ -123,7 +123,11 @@ async fn take_lane(
 }
 
 async fn renew_anchor(lane: &LaneContext, sql: &Sql) -> Result<(), Failure> {
-    let needs_history = lane.options.conflicts.any(Rules::needs_commit_history);
+    let needs_history = lane
+        .config
+        .replication
+        .conflicts
+        .any(Rules::needs_commit_history);
     let origins = streams::origins(lane.database_oid, &lane.stream, 0);
     origins.renew_anchor(sql, needs_history).await
 }
@@ -148,7 +152,7 @@ fn ledger(lane: &LaneContext, all: &[Taken], rows: &[LaneStatus]) -> LaneProgres
         offset: None,
         commit_time_us: None,
         transactions: taken.transactions_applied,
-        metrics: metrics.clone(),
+        transaction_counter: metrics.transactions.clone(),
     });
     LaneProgressMap::new(progress.collect())
 }

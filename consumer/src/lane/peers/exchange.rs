@@ -12,7 +12,6 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use walbraid_apply::engine::{Activity, Watermark};
 use walbraid_apply::protocol::event::Event;
-use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::error::Stop;
 use walbraid_subscriber::store::streams::Stream;

@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use uuid::Uuid;
-use walbraid_reader::config::{Config, Options, application_name};
 use walbraid_reader::error::Failure;
-use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::config::{ConsumerConfig, application_name};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_subscriber::store::streams::Stream;
 use walbraid_wire::Sql;
 
 /// What stays the same while this process has lane 0.
 pub(crate) struct LoaderContext {
-    pub(crate) config: Arc<Config>,
-    pub(crate) options: Arc<Options>,
+    pub(crate) config: Arc<ConsumerConfig>,
     pub(crate) stream: Stream,
     pub(crate) database_oid: u32,
     /// The owner id of lane 0.

@@ -262,13 +262,15 @@ impl<'a> LoadCoordinator<'a> {
             {
                 if self
                     .context
-                    .options
+                    .config
+                    .replication
                     .excludes(&row.name.schema, &row.name.name)
                 {
                     abandon(&self.sql, &mut row, "it matches consumer.exclude_tables").await?;
                 } else if (self
                     .context
-                    .options
+                    .config
+                    .replication
                     .schema_map
                     .to_publisher(&row.name.schema))
                 .is_none()
@@ -276,15 +278,19 @@ impl<'a> LoadCoordinator<'a> {
                     abandon(&self.sql, &mut row, "it is not published").await?;
                 }
                 if writers.is_none() {
-                    let (stream, options) = (&self.context.stream.name, &self.context.options);
-                    writers = Some(OtherWriters::read(&self.sql, stream, options).await?);
+                    let (stream, replication) =
+                        (&self.context.stream.name, &self.context.config.replication);
+                    writers = Some(OtherWriters::read(&self.sql, stream, replication).await?);
                 }
                 if let Some(writers) = &writers {
-                    let options = &self.context.options;
-                    row.other_writers = writers.find(&row.name, options);
-                    row.row_filter = writers.find_filter(&row.name, options).map(str::to_owned);
+                    let replication = &self.context.config.replication;
+                    row.other_writers = writers.find(&row.name, replication);
+                    row.row_filter = writers
+                        .find_filter(&row.name, replication)
+                        .map(str::to_owned);
                 }
-                let mut table = SyncTable::new(row, self.context.options.replicates_sequences);
+                let mut table =
+                    SyncTable::new(row, self.context.config.replication.replicates_sequences);
                 horizon::admit(&self.sql, self.context, &mut table).await?;
                 self.tables.insert(request, table);
             }
@@ -318,7 +324,7 @@ impl<'a> LoadCoordinator<'a> {
                 // A schema change on its way renames the table or ends its copy.
                 Some(failure)
                     if failure.kind == FailureKind::NotPublished
-                        && self.context.options.replicates_ddl
+                        && self.context.config.replication.replicates_ddl
                         && failure
                             .snapshot_lsn
                             .map_or(table.seen_at.elapsed() < SCHEMA_CHANGE_WAIT, |lsn| {
@@ -529,7 +535,7 @@ impl<'a> LoadCoordinator<'a> {
         let (next, name) = (Uuid::new_v4(), &table.row.name);
         let snapshot = self.first_failed.remove(&table.row.request);
         let snapshot = snapshot.or(table.offered_lsn);
-        let snapshot = snapshot.filter(|_| self.context.options.replicates_ddl);
+        let snapshot = snapshot.filter(|_| self.context.config.replication.replicates_ddl);
         self.first_failed.extend(snapshot.map(|lsn| (next, lsn)));
         if snapshot.is_some_and(|lsn| lsn > self.lanes.reached) {
             let reason = &stop.message;

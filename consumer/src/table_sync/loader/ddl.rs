@@ -57,7 +57,7 @@ impl FailedDdlRetry {
 
     /// Runs the failed statements if they are due, and schedules the next attempt.
     pub(super) async fn run(&mut self, sql: &Sql, context: &LoaderContext) -> Result<(), Failure> {
-        if !context.options.waits_on_error || !self.is_due && self.due_at.is_some() {
+        if !context.config.replication.waits_on_error || !self.is_due && self.due_at.is_some() {
             return Ok(());
         }
         let (began, mut id, mut has_failed) = (Instant::now(), 0, false);
@@ -135,7 +135,7 @@ pub(super) async fn attempt_as(
         }
         // A table without its key must not become ready, so that fails the copy.
         Failure::Definite(stop) if !(stored.is_table_key && is_part_of_copy) => {
-            let hint = if context.options.waits_on_error {
+            let hint = if context.config.replication.waits_on_error {
                 "Fix the cause, and a running consumer retries by itself. To give up, delete the \
                  statement from walbraid.deferred_ddl."
             } else {

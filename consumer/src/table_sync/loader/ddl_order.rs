@@ -23,7 +23,7 @@ use walbraid_subscriber::store::deferred::{self, DeferredRow};
 use super::context::LoaderContext;
 use super::ddl::{attempt, attempt_as};
 use super::sessions::LoaderSessions;
-use crate::table_sync::deferred::read_statement;
+use crate::table_sync::deferred::{describe_statement, read_statement};
 
 /// A row for each of the named tables that is partitioned.
 const PARTITIONED: &str = "
@@ -192,5 +192,6 @@ fn leave_validation_sql(row: &DeferredRow, table: &str, key: &str) -> String {
         literal(table),
         literal(key)
     );
-    deferred::replace_sql(row.id, &validation.encode(), &is_unenforced)
+    let facts = describe_statement(&validation);
+    deferred::replace_sql(row.id, &validation.sql, &facts, &is_unenforced)
 }

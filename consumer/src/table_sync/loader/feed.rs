@@ -83,7 +83,7 @@ impl ChunkFeed {
         let incarnation = context.stream.incarnation;
         let control = match Control::open_for_subscriber(&topics, incarnation).await {
             Err(error) if error.stop.kind == StopKind::TopicMissing => {
-                topics.create(&context.options.snapshot).await?;
+                topics.create(&context.config.replication.snapshot).await?;
                 Control::open_for_subscriber(&topics, incarnation).await?
             }
             opened => opened?,
@@ -92,8 +92,8 @@ impl ChunkFeed {
             topics,
             properties: kafka.properties.clone(),
             control,
-            subscriber: context.config.group_id(),
-            schema_map: context.options.schema_map.clone(),
+            subscriber: context.config.kafka.group_id.clone(),
+            schema_map: context.config.replication.schema_map.clone(),
             reader: None,
             held: None,
             large: Arc::new(Semaphore::new(1)),

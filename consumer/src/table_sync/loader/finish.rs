@@ -16,7 +16,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::marks::{self, Mark};
-use walbraid_subscriber::store::marks;
+use walbraid_subscriber::store::marks::copies;
 use walbraid_subscriber::store::table_sync::cause::CopyCause;
 use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
@@ -49,7 +49,11 @@ pub(crate) async fn finish_copies(
     for row in store::unfinished(&control, stream).await? {
         let has_copy = row.state == State::CatchingUp && row.snapshot_lsn.is_some();
         let has_old_rows = !row.is_partial && row.reason != Reason::Initial;
-        if !has_copy && !has_old_rows || context.options.excludes(&row.name.schema, &row.name.name)
+        if !has_copy && !has_old_rows
+            || context
+                .config
+                .replication
+                .excludes(&row.name.schema, &row.name.name)
         {
             continue;
         }
@@ -93,7 +97,7 @@ async fn finish_table(
     if let Some(reason) = reason {
         let mark = Mark::with_cause(row.name.clone(), MarkCause::UnfinishedCopy, reason);
         marks::insert(control, &context.stream.name, &mark).await?;
-        marks::copies::cancel_repair(control, row.id).await?;
+        copies::cancel_repair(control, row.id).await?;
     }
     ddl_order::run_table(sql, context, &row.name).await?;
     let reading = ReplayContext {

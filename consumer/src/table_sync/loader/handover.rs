@@ -149,7 +149,11 @@ async fn forget(session: &Session, context: &LoaderContext, row: &SyncRow) -> Re
     let Some(name) = steps::forget(session, row).await? else {
         return Ok(());
     };
-    if context.options.excludes(&name.schema, &name.name) {
+    if context
+        .config
+        .replication
+        .excludes(&name.schema, &name.name)
+    {
         return Ok(());
     }
     let stream = &context.stream.name;

@@ -41,9 +41,9 @@ pub(super) async fn admit(
     context: &LoaderContext,
     table: &mut SyncTable,
 ) -> Result<(), Failure> {
-    let (row, conflicts) = (&mut table.row, &context.options.conflicts);
+    let (row, conflicts) = (&mut table.row, &context.config.replication.conflicts);
     let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
-    if !context.options.may_be_two_way() || !rules.tracks_deletes() {
+    if !context.config.replication.may_be_two_way() || !rules.tracks_deletes() {
         return Ok(());
     }
     row.horizon = horizon::read(sql, row).await?;
@@ -110,7 +110,7 @@ async fn begin_round(
     }
     let found = tracking::read_topology(sql, &context.stream.name).await?;
     let (has_slot, has_peers) = (found.has_slot, found.has_peers);
-    let skew = Some(context.options.conflicts.max_clock_skew);
+    let skew = Some(context.config.replication.conflicts.max_clock_skew);
     let skew = skew.filter(|_| has_peers && !pending.is_empty());
     let mut round = DrainRound {
         barrier: PeerBarrier::new(&context.stream.name),

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::quote;
 use walbraid_schemas::table_sync::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::statistics::{self, ANALYZE_LOCK_TIMEOUT_MS};
 use walbraid_subscriber::marks::{self, Mark};
@@ -155,7 +155,7 @@ pub(super) async fn complete(
 ) -> Result<LoadOutcome, Failure> {
     let mut horizon = row.horizon;
     let is_automatic = row.reason == Reason::OutOfSync && horizon.is_none();
-    if row.is_staged() && (is_automatic || context.options.may_be_two_way()) {
+    if row.is_staged() && (is_automatic || context.config.replication.may_be_two_way()) {
         merge::begin_locked(session, load).await?;
     } else {
         session.batch_execute("BEGIN").await?;
@@ -185,7 +185,7 @@ pub(super) async fn complete(
             let merge = CopyMerge::plan(session, context, row, load, *horizon).await?;
             (condition, *horizon) = merge.make_room(session, context, row, load).await?;
         } else {
-            if context.options.may_be_two_way() {
+            if context.config.replication.may_be_two_way() {
                 merge::mark_untracked(session, context, row, load).await?;
             }
             if replaces {
@@ -371,7 +371,7 @@ async fn refuse_foreign_target(
     context: &LoaderContext,
     row: &SyncRow,
 ) -> Result<(), Failure> {
-    let (schema, map) = (&row.name.schema, &context.options.schema_map);
+    let (schema, map) = (&row.name.schema, &context.config.replication.schema_map);
     if map.find_source(schema).is_some() || map.is_empty() && row.other_writers.is_none() {
         return Ok(());
     }

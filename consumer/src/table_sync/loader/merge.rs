@@ -126,7 +126,7 @@ impl CopyMerge {
         } = read_merge_facts(session, row, &load.plan.name).await?;
 
         let key = Vec::from_iter(key.iter().map(|name| quote::identifier(name)));
-        let conflicts = &context.options.conflicts;
+        let conflicts = &context.config.replication.conflicts;
         let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
         let can_merge = rules.is_convergent() && is_unique && load.plan.can_filter_by(&key);
         let is_first = row.reason == Reason::Initial;

@@ -150,11 +150,14 @@ impl ParkedChanges {
         } else if let Some(last) = records.last_mut() {
             last.is_last = true;
         }
-        let (stream, options) = (&context.loader.stream.name, &context.loader.options);
+        let (stream, replication) = (
+            &context.loader.stream.name,
+            &context.loader.config.replication,
+        );
         for definition in truncated {
             let (sql, mapped) = (context.session, &self.mappings[&definition]);
-            let writers = OtherWriters::read(sql, stream, options).await?;
-            (writers.guard_truncate(sql, options, (mapped.table(), mapped), false)).await?;
+            let writers = OtherWriters::read(sql, stream, replication).await?;
+            (writers.guard_truncate(sql, replication, (mapped.table(), mapped), false)).await?;
         }
         for (definition, places) in narrowed {
             plan::mark_narrowed(context.marks, stream, &self.mappings[&definition], places).await?;
@@ -173,7 +176,7 @@ async fn map(
     } = context;
     let table = read_table(session, table_id, definition).await?;
     let mapped = plan::map(session, loader, Arc::new(table)).await?;
-    set_handling(session, &loader.config, &loader.options, &mapped).await?;
+    set_handling(session, &loader.config, &loader.config.replication, &mapped).await?;
     Ok(mapped)
 }
 

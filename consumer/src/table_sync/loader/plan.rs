@@ -18,10 +18,10 @@ use walbraid_apply::table::relation::Relation;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::quote;
 use walbraid_schemas::table_sync::TableCopy;
 use walbraid_schemas::table_sync::binary::{self, ColumnTypes};
 use walbraid_schemas::{StopKind, Table};
-use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_subscriber::database::extensions::{self, ExtensionTable};
 use walbraid_subscriber::database::target;
@@ -77,7 +77,8 @@ impl LoadPlan {
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
             .await?;
-        let may_be_refused = !context.options.schema_map.is_empty() && names_objects(table);
+        let may_be_refused =
+            !context.config.replication.schema_map.is_empty() && names_objects(table);
         let is_plain = !may_be_refused && binary::has_same_types(table, &collect_types(&rows));
         if is_plain && let Some(row) = rows.first() {
             let is_partitioned: bool = row.try_get(3)?;
@@ -267,7 +268,7 @@ async fn map_relation(
     table: Arc<Table>,
     relation: Option<Relation>,
 ) -> Result<Arc<Mapped>, Failure> {
-    let map = &context.options.schema_map;
+    let map = &context.config.replication.schema_map;
     if let Some(stop) = map.refuse_displaced(&table.schema, &table.name) {
         return Err(Failure::Definite(stop));
     }
@@ -283,7 +284,7 @@ async fn map_relation(
     let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
     let target = target::map(
         session,
-        &context.options,
+        &context.config.replication,
         &table,
         &types,
         Some(Arc::new(relation)),

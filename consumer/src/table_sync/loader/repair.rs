@@ -24,11 +24,11 @@ pub(super) async fn request(
     context: &LoaderContext,
     active: HashSet<&TableName>,
 ) -> Result<bool, Failure> {
-    let (stream, options) = (&context.stream.name, &context.options);
+    let (stream, replication) = (&context.stream.name, &context.config.replication);
     let mut marks = marks::read(sql, stream).await?;
     let history = RowHistory::of(&marks);
     marks.retain(|mark| {
-        table_sync::is_copied_automatically(mark, options) && !active.contains(&mark.table)
+        table_sync::is_copied_automatically(mark, replication) && !active.contains(&mark.table)
     });
     if marks.is_empty() {
         return Ok(false);
@@ -41,13 +41,13 @@ pub(super) async fn request(
         due.entry(mark.table.clone()).or_default().push(mark);
     }
     let mut has_more = !marks.is_empty();
-    let others = OtherWriters::read(sql, stream, options).await?;
+    let others = OtherWriters::read(sql, stream, replication).await?;
     let filled = writers::filled_by(sql, stream).await?;
     let (mut safe, mut doubtful) = (Vec::new(), Vec::new());
     for (table, marks) in due {
         let is_ours = history.find_origin(&table, &filled, has_own_copy) == RowOrigin::Stream;
         let Some(why) = others
-            .find(&table, options)
+            .find(&table, replication)
             .or((!is_ours).then_some(OtherWriter::EarlierRows))
         else {
             safe.push(table);

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 
 use walbraid_apply::engine;
 use walbraid_apply::schedule::pace::Workers;
-use walbraid_reader::config::Config;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::catalog::Session;
 
 use self::pass::{PassEnd, ReplayPass};
@@ -207,7 +207,7 @@ impl TableReplay {
     }
 }
 
-fn engine_config(config: &Config, keeps_times: bool) -> engine::Config {
+fn engine_config(config: &ConsumerConfig, keeps_times: bool) -> engine::Config {
     let mut config = config.clone();
     config.apply.workers = Workers::Fixed(1);
     config.apply.memory_bytes = config.apply.memory_bytes.min(MEMORY_BYTES);

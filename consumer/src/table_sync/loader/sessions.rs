@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio_postgres::error::DbError;
 use walbraid_apply::change::failure::{self, ServerFailure};
-use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::Stop;
 use walbraid_schemas::sql::quote;
+use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{
@@ -132,7 +132,7 @@ pub(super) struct LoaderSessions {
 
 impl LoaderSessions {
     pub(super) fn new(context: &LoaderContext) -> Self {
-        let needs_origin = context.options.needs_origins();
+        let needs_origin = context.config.replication.needs_origins();
         let origins = streams::origins(context.database_oid, &context.stream, 0);
         Self {
             idle: Vec::new(),
@@ -141,7 +141,7 @@ impl LoaderSessions {
             limit: if needs_origin {
                 1
             } else {
-                context.options.snapshot.workers.max(1)
+                context.config.replication.snapshot.workers.max(1)
             },
             origin: needs_origin.then(|| origins.loader()),
         }

@@ -4,9 +4,9 @@ use std::ops::{Deref, DerefMut};
 
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
-use walbraid_reader::metrics::table_sync::CopySample;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::database::encoding::legible;
+use walbraid_subscriber::metrics::table_sync::CopySample;
 use walbraid_subscriber::store::lanes::copies::{LanePositions, read_positions};
 use walbraid_subscriber::store::parked;
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;

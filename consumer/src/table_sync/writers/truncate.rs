@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use tokio_postgres::types::Type;
 use walbraid_apply::mapping::Mapped;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Change, Table};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Change, Table};
+use walbraid_subscriber::config::ReplicationSettings;
 use walbraid_wire::Sql;
 
 use super::content::test_rows_outside;
@@ -50,14 +50,17 @@ impl OtherWriters {
     pub(crate) async fn guard_truncate(
         &self,
         sql: &Sql,
-        options: &Options,
+        replication: &ReplicationSettings,
         (table, mapped): (&Table, &Mapped),
         cascades: bool,
     ) -> Result<(), Failure> {
         // The other writer, and a condition that holds for the rows which are the stream's.
-        let find = |name: &TableName| match self.find(name, options) {
+        let find = |name: &TableName| match self.find(name, replication) {
             Some(writer) if writer.forbids_removal() => Some((writer, IS_NEW_ROW)),
-            _ => Some((OtherWriter::OutsideFilter, self.find_filter(name, options)?)),
+            _ => Some((
+                OtherWriter::OutsideFilter,
+                self.find_filter(name, replication)?,
+            )),
         };
         let mut checks = String::new();
         if cascades || find(&TableName::new(&*table.schema, &*table.name)).is_some() {

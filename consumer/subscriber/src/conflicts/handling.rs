@@ -1,9 +1,9 @@
 //! Decides how a mapped table's conflicts are detected and resolved.
 
+use crate::config::{ConsumerConfig, OnMissing, ReplicationSettings};
 use tokio_postgres::Row;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
-use walbraid_reader::config::{Config, OnMissing, Options};
 use walbraid_reader::error::Failure;
 
 use crate::database::catalog::Session;
@@ -22,25 +22,25 @@ WHERE indrelid = ANY (ARRAY(SELECT oid FROM tree)) AND (indisunique OR indisexcl
 /// Gives a mapped table its conflict rules.
 pub async fn set_handling(
     session: &Session,
-    config: &Config,
-    options: &Options,
+    config: &ConsumerConfig,
+    replication: &ReplicationSettings,
     mapped: &Mapped,
 ) -> Result<(), Failure> {
-    set_handling_of_all(session, config, options, &[mapped]).await
+    set_handling_of_all(session, config, replication, &[mapped]).await
 }
 
 /// Like [`set_handling`], for each of `tables`.
 pub async fn set_handling_of_all(
     session: &Session,
-    config: &Config,
-    options: &Options,
+    config: &ConsumerConfig,
+    replication: &ReplicationSettings,
     tables: &[&Mapped],
 ) -> Result<(), Failure> {
     let oids = Vec::from_iter(tables.iter().map(|mapped| mapped.relation().oid));
     let found = session.query_each(ON_CONFLICT_OBSTACLES, &oids).await?;
     let compares_times = tables.iter().any(|mapped| {
         let relation = mapped.relation();
-        options
+        replication
             .conflicts
             .rules_for(&relation.schema, &relation.name)
             .compares_times()
@@ -53,20 +53,24 @@ pub async fn set_handling_of_all(
     // The aggregate has exactly one row for each table.
     for (mapped, obstacles) in tables.iter().zip(found.iter().flatten()) {
         mapped.set_handling(build_handling(
-            config, options, mapped, obstacles, joined_us,
+            config,
+            replication,
+            mapped,
+            obstacles,
+            joined_us,
         )?);
     }
     Ok(())
 }
 
 fn build_handling(
-    config: &Config,
-    options: &Options,
+    config: &ConsumerConfig,
+    replication: &ReplicationSettings,
     mapped: &Mapped,
     obstacles: &Row,
     joined_us: Option<i64>,
 ) -> Result<Handling, Failure> {
-    let (relation, settings) = (mapped.relation(), &options.conflicts);
+    let (relation, settings) = (mapped.relation(), &replication.conflicts);
     let uniqueness = match obstacles.try_get(0)? {
         None => Uniqueness::None,
         Some(true) => Uniqueness::Immediate,
@@ -82,7 +86,7 @@ fn build_handling(
     let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
     let handling = handling
         .with_join_time(joined_us)
-        .with_shape_check(options.is_two_way())
+        .with_shape_check(replication.is_two_way())
         .with_guarded_groups(settings.any(Rules::compares_times));
     Ok(handling.with_update_rule(obstacles.try_get(1)?))
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::config::{ConflictType, ConsumerConfig, Rules};
+use crate::metrics::LaneMetrics;
 use tokio::task::JoinSet;
-use walbraid_reader::config::{Config, ConflictType, Options, Rules};
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::error::Stop;
+use walbraid_schemas::error::{FailedTransaction, Stop};
 use walbraid_wire::Sql;
 
 use super::feedback::FeedbackExchange;
@@ -22,8 +22,7 @@ const PRUNE_TICKS: u32 = 10;
 
 /// Writes what the workers put into the inbox. That of lane 0 also prunes.
 pub struct ConflictRecorder {
-    config: Arc<Config>,
-    options: Arc<Options>,
+    config: Arc<ConsumerConfig>,
     lane: u32,
     metrics: LaneMetrics,
     pub inbox: ConflictInbox,
@@ -35,24 +34,22 @@ pub struct ConflictRecorder {
 }
 
 impl ConflictRecorder {
-    /// Fails if the subscriber cannot do what the options ask for.
+    /// Fails if the subscriber cannot do what the settings ask for.
     pub async fn start(
         sql: &Sql,
-        config: &Arc<Config>,
-        options: &Arc<Options>,
+        config: &Arc<ConsumerConfig>,
         lane: u32,
         metrics: &LaneMetrics,
     ) -> Result<Self, Failure> {
-        let settings = &options.conflicts;
+        let settings = &config.replication.conflicts;
         if settings.reads_origins() {
             tombstones::require_commit_times(sql, "subscriber").await?;
         }
         let mut pruner = JoinSet::new();
         if lane == 0 && settings.any(Rules::tracks_deletes) {
-            let triggers = TriggerWatcher::start(sql, &config.stream, options).await?;
-            let (config, options) = (Arc::clone(config), Arc::clone(options));
+            let triggers = TriggerWatcher::start(sql, &config.stream, &config.replication).await?;
             let gauge = metrics.tombstones();
-            pruner.spawn(TombstonePruner::new(config, options, gauge, triggers).run());
+            pruner.spawn(TombstonePruner::new(Arc::clone(config), gauge, triggers).run());
         } else if lane == 0 {
             tombstones::stop_tracking(sql, &config.stream).await?;
         }
@@ -62,7 +59,6 @@ impl ConflictRecorder {
         }
         let mut recorder = Self {
             config: Arc::clone(config),
-            options: Arc::clone(options),
             lane,
             metrics: metrics.clone(),
             inbox: ConflictInbox::default(),
@@ -77,7 +73,7 @@ impl ConflictRecorder {
 
     /// Spares the subscriber the groups that it would refuse with an error.
     async fn watch_other_streams(&mut self, sql: &Sql) -> Result<(), Failure> {
-        if !self.options.conflicts.any(Rules::compares_times) {
+        if !self.config.replication.conflicts.any(Rules::compares_times) {
             return Ok(());
         }
         let is_alone = streams::is_last(sql, &self.config.stream).await;
@@ -106,7 +102,8 @@ impl ConflictRecorder {
         if self.lane != 0 || self.ticks_until_prune > 0 {
             return Ok(());
         }
-        let pruned = records::prune(sql, &self.config.stream, &self.options.conflicts).await;
+        let pruned =
+            records::prune(sql, &self.config.stream, &self.config.replication.conflicts).await;
         if !matches!(pruned, Ok(false)) {
             self.ticks_until_prune = PRUNE_TICKS;
         }
@@ -121,12 +118,15 @@ impl ConflictRecorder {
         lane: u32,
         is_retry: bool,
     ) -> Result<(), Failure> {
-        let Some((xid, commit_lsn)) = stop.find_skippable() else {
+        let Some(&FailedTransaction {
+            xid, commit_lsn, ..
+        }) = stop.find_skippable()
+        else {
             return Ok(());
         };
         let skip = SkipRequest { xid, commit_lsn };
         let offered = skip
-            .offer(sql, &self.config.stream, lane, &stop.stop.message)
+            .offer(sql, &self.config.stream, lane, &stop.message)
             .await;
         self.tolerate(offered)?;
         let Some((conflict, record)) = self.inbox.take_unresolved(commit_lsn).filter(|_| !is_retry)

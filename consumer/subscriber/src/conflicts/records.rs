@@ -1,11 +1,9 @@
 //! Reads, writes and prunes `walbraid.conflicts`.
 
+use crate::config::{ConflictType, Conflicts};
 use serde_json::Value;
 use tokio_postgres::Client;
-use walbraid_reader::config::{ConflictType, Conflicts};
 use walbraid_reader::error::Failure;
-
-use super::require_schema;
 
 /// Records deleted by one statement.
 const PRUNE_ROWS: i64 = 50_000;
@@ -64,7 +62,6 @@ pub async fn counts(
 
 /// The view would show an unprivileged role no rows, whereas the table gives it an error.
 async fn readable(client: &Client) -> Result<&'static str, Failure> {
-    require_schema(client).await?;
     let is_consumer = "SELECT has_table_privilege('walbraid.lanes', 'UPDATE')";
     Ok(
         match client.query_one(is_consumer, &[]).await?.try_get(0)? {

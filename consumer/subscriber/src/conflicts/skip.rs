@@ -5,11 +5,10 @@ use tokio_postgres::Client;
 use tokio_postgres::types::{PgLsn, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::envelope::{LinkKind, Part};
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use super::require_schema;
 use crate::database::encoding::legible;
 
 /// The failed transactions of stream `$1` that have not been applied since.
@@ -79,7 +78,6 @@ pub async fn requested_skips(client: &Client, stream: &str) -> Result<Vec<SkipRe
 /// Has the consumer skip the transaction that commits at `lsn`, and returns its xid. Fails unless
 /// the stream is stopped at that transaction.
 pub async fn request_skip(client: &Client, stream: &str, lsn: Lsn) -> Result<u32, Failure> {
-    require_schema(client).await?;
     // Without this privilege the view would appear empty.
     client
         .execute("UPDATE walbraid.lanes SET lane = lane WHERE false", &[])

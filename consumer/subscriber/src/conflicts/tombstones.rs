@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::config::ConsumerConfig;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Statement};
-use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_wire::Sql;
@@ -64,8 +64,7 @@ pub(super) async fn stop_tracking(client: &Client, stream: &str) -> Result<(), F
 
 /// Prunes tombstones and requests feedback, on a session of its own.
 pub(super) struct TombstonePruner {
-    config: Arc<Config>,
-    options: Arc<Options>,
+    config: Arc<ConsumerConfig>,
     gauge: Gauge,
     /// With the prepared [`PROBE`].
     session: Option<(Sql, Statement)>,
@@ -76,15 +75,9 @@ pub(super) struct TombstonePruner {
 }
 
 impl TombstonePruner {
-    pub(super) fn new(
-        config: Arc<Config>,
-        options: Arc<Options>,
-        gauge: Gauge,
-        triggers: TriggerWatcher,
-    ) -> Self {
+    pub(super) fn new(config: Arc<ConsumerConfig>, gauge: Gauge, triggers: TriggerWatcher) -> Self {
         Self {
             config,
-            options,
             gauge,
             session: None,
             triggers,
@@ -132,8 +125,11 @@ impl TombstonePruner {
         if was_busy || has_work {
             self.prune(&sql).await?;
         }
-        let (stream, options) = (&self.config.stream, &self.options);
-        let checked = self.triggers.check(&sql, stream, options, snapshot).await;
+        let (stream, replication) = (&self.config.stream, &self.config.replication);
+        let checked = self
+            .triggers
+            .check(&sql, stream, replication, snapshot)
+            .await;
         self.session = (!sql.is_closed()).then_some((sql, probe));
         checked
     }
@@ -162,7 +158,7 @@ impl TombstonePruner {
             true => self.idle_rounds.wrapping_add(1),
             false => 0,
         };
-        if !self.options.conflicts.feedback_slots.is_empty() {
+        if !self.config.replication.conflicts.feedback_slots.is_empty() {
             let is_due = self.idle_rounds.is_power_of_two()
                 || self.idle_rounds.is_multiple_of(REQUEST_ROUNDS_MAX);
             if is_due && (count > 0 || has_expired) {

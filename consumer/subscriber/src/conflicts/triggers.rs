@@ -13,8 +13,8 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use crate::config::{ConflictType, ReplicationSettings, Rules};
 use serde_json::{Value, json};
-use walbraid_reader::config::{ConflictType, Options, Rules};
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::Table;
 use walbraid_schemas::error::Stop;
@@ -22,7 +22,6 @@ use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
 use crate::marks;
-use crate::store::schema::{self, SchemaFeature};
 
 /// The watcher rests so many times as long as its look at the catalog took.
 const REST_FACTOR: u32 = 400;
@@ -87,10 +86,14 @@ pub(super) struct TriggerWatcher {
 
 impl TriggerWatcher {
     /// Registers a stream that tracks deletes, and creates its triggers.
-    pub(super) async fn start(sql: &Sql, stream: &str, options: &Options) -> Result<Self, Failure> {
-        register(sql, stream, options).await?;
+    pub(super) async fn start(
+        sql: &Sql,
+        stream: &str,
+        replication: &ReplicationSettings,
+    ) -> Result<Self, Failure> {
+        register(sql, stream, replication).await?;
         let mut watcher = Self::default();
-        watcher.repair(sql, stream, options, &[]).await?;
+        watcher.repair(sql, stream, replication, &[]).await?;
         Ok(watcher)
     }
 
@@ -99,7 +102,7 @@ impl TriggerWatcher {
         &mut self,
         sql: &Sql,
         stream: &str,
-        options: &Options,
+        replication: &ReplicationSettings,
         snapshot: String,
     ) -> Result<(), Failure> {
         if self.rests_until.is_some_and(|end| Instant::now() < end) {
@@ -112,7 +115,7 @@ impl TriggerWatcher {
         let version: String = sql.query_one(CATALOG_VERSION, &[&stream]).await?.get(0);
         self.rests_until = Some(started + REST_MAX.min(started.elapsed() * REST_FACTOR));
         if self.settled.take().is_none_or(|one| one.1 != version) {
-            self.repair(sql, stream, options, &[]).await?;
+            self.repair(sql, stream, replication, &[]).await?;
             sql.batch_execute(FOLLOW_NAMES).await?;
         }
         self.settled = Some((snapshot, version));
@@ -124,10 +127,10 @@ impl TriggerWatcher {
         &mut self,
         sql: &Sql,
         stream: &str,
-        options: &Options,
+        replication: &ReplicationSettings,
         published: &[&Table],
     ) -> Result<usize, Failure> {
-        let untracked = self.find(sql, stream, options, published).await?;
+        let untracked = self.find(sql, stream, replication, published).await?;
         let mut first_failure = None;
         for table in &untracked {
             match sql
@@ -158,7 +161,7 @@ impl TriggerWatcher {
         &mut self,
         sql: &Sql,
         stream: &str,
-        options: &Options,
+        replication: &ReplicationSettings,
         published: &[&Table],
     ) -> Result<Vec<UntrackedTable>, Failure> {
         let stored = marks::published_tables(sql, stream).await?;
@@ -173,21 +176,17 @@ impl TriggerWatcher {
         for row in sql.query(TABLE_VERSIONS, &[]).await? {
             let (oid, schema, name): (u32, &str, &str) = (row.get(0), row.get(1), row.get(2));
             let version = (row.try_get(3)?, received.contains(&(schema, name)));
-            let is_candidate = version.1 || options.is_two_way();
+            let is_candidate = version.1 || replication.is_two_way();
             if is_candidate
                 && self.inspected.get(&oid) != Some(&version)
-                && options.tracks_deletes(schema, name)
+                && replication.tracks_deletes(schema, name)
             {
                 oids.push(oid);
                 are_received.push(version.1);
             }
             versions.insert(oid, version);
         }
-        let is_sent = if schema::supports(sql, SchemaFeature::TrackingGaps).await? {
-            "has_table_privilege(oid, 'TRIGGER') AND true IN (SELECT walbraid.publications_of(oid))"
-        } else {
-            "false"
-        };
+        let is_sent = "has_table_privilege(oid, 'TRIGGER') AND true IN (SELECT walbraid.publications_of(oid))";
         let select = format!(
             "SELECT oid, oid::regclass::text, repair
              FROM (SELECT oid FROM unnest($1::oid[], $2::boolean[]) t (oid, is_received)
@@ -212,36 +211,44 @@ impl TriggerWatcher {
 pub(crate) async fn untracked_tables(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
     published: &[&Table],
 ) -> Result<Vec<UntrackedTable>, Failure> {
     let mut watcher = TriggerWatcher::default();
-    watcher.find(sql, stream, options, published).await
+    watcher.find(sql, stream, replication, published).await
 }
 
 /// Starts or continues to track deletes, if the options ask for it. Returns the number of tables
 /// that got triggers.
-pub async fn track_deletes(sql: &Sql, stream: &str, options: &Options) -> Result<usize, Failure> {
-    track_deletes_of(sql, stream, options, &[]).await
+pub async fn track_deletes(
+    sql: &Sql,
+    stream: &str,
+    replication: &ReplicationSettings,
+) -> Result<usize, Failure> {
+    track_deletes_of(sql, stream, replication, &[]).await
 }
 
 /// Like [`track_deletes`], and also for `published` tables of which the consumer has not heard yet.
 pub async fn track_deletes_of(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
     published: &[&Table],
 ) -> Result<usize, Failure> {
-    if !options.conflicts.any(Rules::tracks_deletes) {
+    if !replication.conflicts.any(Rules::tracks_deletes) {
         return Ok(0);
     }
-    register(sql, stream, options).await?;
+    register(sql, stream, replication).await?;
     let mut watcher = TriggerWatcher::default();
-    watcher.repair(sql, stream, options, published).await
+    watcher.repair(sql, stream, replication, published).await
 }
 
-async fn register(sql: &Sql, stream: &str, options: &Options) -> Result<(), Failure> {
-    let settings = &options.conflicts;
+async fn register(
+    sql: &Sql,
+    stream: &str,
+    replication: &ReplicationSettings,
+) -> Result<(), Failure> {
+    let settings = &replication.conflicts;
     let upsert = "
         INSERT INTO walbraid.tracking_writer (stream, feedback_slots, max_retention)
         VALUES ($1, $2, $3::float8 * interval '1 s') ON CONFLICT (stream) DO UPDATE
@@ -249,22 +256,19 @@ async fn register(sql: &Sql, stream: &str, options: &Options) -> Result<(), Fail
     let seconds = settings.max_retention.as_secs_f64();
     sql.execute(upsert, &[&stream, &settings.feedback_slots, &seconds])
         .await?;
-    if schema::supports(sql, SchemaFeature::TrackingGaps).await? {
-        let scope = options
-            .is_two_way()
-            .then(|| scope(sql, options).to_string());
-        let update =
-            "UPDATE walbraid.tracking_writer SET scope = $2::text::jsonb WHERE stream = $1";
-        sql.execute(update, &[&stream, &scope]).await?;
-        sql.batch_execute("SELECT walbraid.watch_commands()")
-            .await?;
-    }
+    let scope = replication
+        .is_two_way()
+        .then(|| scope(sql, replication).to_string());
+    let update = "UPDATE walbraid.tracking_writer SET scope = $2::text::jsonb WHERE stream = $1";
+    sql.execute(update, &[&stream, &scope]).await?;
+    sql.batch_execute("SELECT walbraid.watch_commands()")
+        .await?;
     Ok(())
 }
 
 /// The value of `walbraid.tracking.scope`.
-fn scope(sql: &Sql, options: &Options) -> Value {
-    let settings = &options.conflicts;
+fn scope(sql: &Sql, replication: &ReplicationSettings) -> Value {
+    let settings = &replication.conflicts;
     let overrides = settings.tables.iter().filter_map(|(pattern, rules)| {
         let has_a_say = rules.track_deletes.is_some()
             || rules.converges.is_some()
@@ -276,7 +280,7 @@ fn scope(sql: &Sql, options: &Options) -> Value {
             )
         })
     });
-    let excluded = options.exclude_tables.iter().map(|one| (one, false));
+    let excluded = replication.exclude_tables.iter().map(|one| (one, false));
     let mut scope = vec![json!(["%", "%", settings.rules.tracks_deletes()])];
     for (pattern, is_tracked) in overrides.chain(excluded) {
         let [schema, table] = pattern.to_like();
@@ -291,8 +295,12 @@ fn scope(sql: &Sql, options: &Options) -> Value {
 
 /// Gives a table its triggers before the stream first writes to it. While it has never had a row,
 /// no delete can have been missed. A failure is left for the watcher to report.
-pub async fn track_before_use(sql: &Sql, options: &Options, table: &Table) -> Result<(), Failure> {
-    if !options.tracks_deletes(&table.schema, &table.name) {
+pub async fn track_before_use(
+    sql: &Sql,
+    replication: &ReplicationSettings,
+    table: &Table,
+) -> Result<(), Failure> {
+    if !replication.tracks_deletes(&table.schema, &table.name) {
         return Ok(());
     }
     let select = "
@@ -313,8 +321,11 @@ pub async fn track_before_use(sql: &Sql, options: &Options, table: &Table) -> Re
 }
 
 /// Does what the event trigger would for a transaction that has applied schema changes.
-pub async fn track_changed_tables(sql: &Sql, options: &Options) -> Result<(), Failure> {
-    if options.conflicts.any(Rules::tracks_deletes) {
+pub async fn track_changed_tables(
+    sql: &Sql,
+    replication: &ReplicationSettings,
+) -> Result<(), Failure> {
+    if replication.conflicts.any(Rules::tracks_deletes) {
         // The transaction holds a lock on each table that it has changed.
         let track = "
             WITH locked AS (SELECT DISTINCT relation FROM pg_locks WHERE pid = pg_backend_pid())

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error};
-use walbraid_schemas::sql::extensions::{SCHEDULER_RELATIONS, SCHEDULER_SCHEMA, SCHEDULER_TABLES, is_scheduler_name};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sql::extensions::{
+    SCHEDULER_RELATIONS, SCHEDULER_SCHEMA, SCHEDULER_TABLES, is_scheduler_name,
+};
 
 /// A subquery for [`ExtensionTable::user_rows`] of the table `c`. The declaration is the end of a
 /// SELECT, and can end with a comment.

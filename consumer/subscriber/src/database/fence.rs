@@ -52,8 +52,8 @@ use uuid::Uuid;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::lsn::Lsn;
 
 use crate::database::origin::LaneOrigins;
 

@@ -135,7 +135,7 @@ impl LaneOrigins {
     }
 
     /// Makes the anchor; inside the transaction that writes the stream's row.
-    pub async fn create_anchor(&self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn create_anchor(&self, client: &Client) -> Result<(), Failure> {
         if OriginPrivileges::read(client).await?.are_sufficient() {
             client.batch_execute(&create_sql(&self.anchor())).await?;
         }
@@ -143,17 +143,11 @@ impl LaneOrigins {
     }
 
     async fn store_anchor(&self, client: &Client) -> Result<(), Failure> {
-        let mut values = format!("anchor = {ROW_ANCHOR}");
-        // `resync --all` also works before schema version 6, whose upgrade adds the other values.
-        let exists = "SELECT pg_catalog.to_regprocedure($1) IS NOT NULL";
-        let found = client.query_one(exists, &[&SYSTEM_IDENTIFIER]).await?;
-        if found.try_get(0)? {
-            values += &format!(
-                ", anchor_system_identifier = {SYSTEM_IDENTIFIER}, anchor_xmin = {VERSION_XMIN}"
-            );
-        }
-        let sql =
-            format!("UPDATE walbraid.lanes SET {values} WHERE stream = $2 AND lane = $3::int8");
+        let sql = format!(
+            "UPDATE walbraid.lanes SET anchor = {ROW_ANCHOR},
+                 anchor_system_identifier = {SYSTEM_IDENTIFIER}, anchor_xmin = {VERSION_XMIN}
+             WHERE stream = $2 AND lane = $3::int8"
+        );
         let lane = i64::from(self.lane);
         client
             .execute(&sql, &[&self.anchor(), &self.stream, &lane])

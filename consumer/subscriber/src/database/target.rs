@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use crate::config::ReplicationSettings;
 use tokio_postgres::types::Type;
 use walbraid_apply::mapping::{
     LeafIdentity, Mapped, MappingError, Narrowing, OBJECT_REFERENCE_HINT, Target, ValueType,
 };
 use walbraid_apply::table::relation::Relation;
-use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::sql::extensions::is_scheduler_name;
+use walbraid_schemas::sql::quote;
+use walbraid_schemas::sql::work_table::is_work_table;
 use walbraid_schemas::table::Table;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_schemas::sql::quote;
 
 use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;
@@ -22,7 +23,7 @@ use crate::database::extensions::list_scheduler_tables;
 /// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
 pub async fn map(
     session: &Session,
-    options: &Options,
+    replication: &ReplicationSettings,
     table: &Arc<Table>,
     published_types: &[ValueType],
     relation: Option<Arc<Relation>>,
@@ -34,12 +35,12 @@ pub async fn map(
             .iter()
             .any(|one| one.name == *name);
     if is_scheduler
-        || options.excludes(schema, name)
+        || replication.excludes(schema, name)
         || relation.is_none() && is_work_table(schema, name)
     {
         return Ok(Ok(Arc::new(Mapped::excluded(table))));
     }
-    if let Some(stop) = options.schema_map.refuse_displaced(schema, name) {
+    if let Some(stop) = replication.schema_map.refuse_displaced(schema, name) {
         return Ok(refuse(stop));
     }
     let leaves = match &relation {
@@ -56,12 +57,12 @@ pub async fn map(
     let oids = columns.iter().map(|column| column.type_oid).collect();
     let types = ValueTypes::read(session, oids).await?;
     let may_have_enums = (columns.iter()).any(|column| Type::from_oid(column.type_oid).is_none());
-    let renamed = if options.replicates_ddl && may_have_enums {
+    let renamed = if replication.replicates_ddl && may_have_enums {
         former_labels::read(session).await?
     } else {
         RenamedLabels::new()
     };
-    let targets = Vec::from_iter(options.schema_map.pairs().map(|(_, target)| target));
+    let targets = Vec::from_iter(replication.schema_map.pairs().map(|(_, target)| target));
     let (mut narrowings, mut labels) = (Vec::new(), Vec::new());
     for (place, (mapped, source)) in mapped.columns().iter().zip(published_types).enumerate() {
         let column = &columns[mapped.column];
@@ -74,12 +75,12 @@ pub async fn map(
             return Ok(refuse(describe_reference(table, &column.name, reference)));
         }
         if let Some(narrowing) = Narrowing::between(source, &target)
-            && !options.allows_narrowing(schema, name, &column.name)
+            && !replication.allows_narrowing(schema, name, &column.name)
         {
             narrowings.push((place, narrowing));
         }
     }
-    let readers = ReaderState::read_cached(session, options).await?;
+    let readers = ReaderState::read_cached(session, replication).await?;
     mapped.set_has_reader(readers.has_reader);
     let may_misplan = key_plans::may_misplan(session, &mapped).await?;
     let mapped = mapped

@@ -18,7 +18,8 @@ use walbraid_apply::engine::{Engine, Named, Tally};
 use walbraid_apply::schedule::retry_rule::Cause as Rerun;
 
 pub use self::lanes::Statistics;
-pub use self::lanes::{CrossLaneWait, LaneCounts, LaneShare, Routed, SlowTable, read_shares};
+pub use self::lanes::{CrossLaneWait, LaneShare, Routed, read_shares};
+pub(crate) use self::lanes::{LaneCounts, SlowTable};
 use crate::database::fence::Ownership;
 use walbraid_reader::error::{Cause, Failure};
 

@@ -208,7 +208,7 @@ pub async fn ask(
                SELECT id, $2, $3,
                       pg_catalog.clock_timestamp() + $4 * interval '1 second'
                FROM walbraid.lanes l WHERE stream = $1
-                   AND coalesce((pg_catalog.to_jsonb(l) ->> 'bundle')::integer, lane) = lane
+                   AND coalesce(l.bundle, lane) = lane
                ORDER BY id
                ON CONFLICT (lane_id) DO UPDATE
                SET request = excluded.request, transactions = excluded.transactions,

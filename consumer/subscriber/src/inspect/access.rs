@@ -3,8 +3,8 @@
 use tokio_postgres::Row;
 use walbraid_apply::table::relation::Relation;
 use walbraid_schemas::error::finding::Finding;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 
 use super::published::{Published, TABLES};
 

@@ -13,9 +13,9 @@ use walbraid_wire::Sql;
 
 pub use self::tracking::delete_tracking;
 use super::published::Published;
+use crate::config::{Conflicts, ReplicationSettings, Rules};
 use crate::conflicts;
 use crate::database::encoding::escaped;
-use walbraid_reader::config::{Conflicts, Options, Rules};
 use walbraid_reader::error::Failure;
 
 /// The tables named by `$1` and `$2`, each with itself and its partitions as `member`.
@@ -58,18 +58,18 @@ JOIN pg_sequence s ON s.seqrelid IN (
 const DISTANT_STEPS: i128 = 100_000;
 
 /// Whether the options say that the subscriber's changes flow back to the publisher.
-pub fn is_two_way(options: &Options) -> bool {
-    options.is_two_way()
+pub fn is_two_way(replication: &ReplicationSettings) -> bool {
+    replication.is_two_way()
 }
 
 /// The checks that need only the subscriber.
 pub async fn subscriber(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
 ) -> Result<Vec<Finding>, Failure> {
     const SLOTS: &str = "conflicts: feedback slots";
-    let (settings, mut findings) = (&options.conflicts, Vec::new());
+    let (settings, mut findings) = (&replication.conflicts, Vec::new());
     if settings.reads_origins() {
         findings.push(commit_times(sql, "subscriber").await);
     }
@@ -88,13 +88,13 @@ pub async fn subscriber(
     if !settings.any(Rules::tracks_deletes) {
         return Ok(findings);
     }
-    if is_two_way(options) && settings.feedback_slots.is_empty() {
+    if is_two_way(replication) && settings.feedback_slots.is_empty() {
         let message = "every tombstone is kept for conflicts.max_retention";
         let hint = "List the slots of the streams that run the other way in \
                     conflicts.feedback_slots.";
         findings.push(Finding::warning(SLOTS, message, hint));
     }
-    findings.extend(tracking::triggers(sql, stream, options).await?);
+    findings.extend(tracking::triggers(sql, stream, replication).await?);
     Ok(findings)
 }
 
@@ -102,26 +102,26 @@ pub async fn subscriber(
 pub async fn pair(
     publisher: &Sql,
     subscriber: &Sql,
-    options: &Options,
+    replication: &ReplicationSettings,
     published: &[Published],
 ) -> Result<Vec<Finding>, Failure> {
-    let (settings, mut findings) = (&options.conflicts, Vec::new());
+    let (settings, mut findings) = (&replication.conflicts, Vec::new());
     let mut tables: Vec<&Published> = published.iter().collect();
-    tables.retain(|one| !options.excludes(&one.table.schema, &one.table.name));
-    if is_two_way(options) && !options.require_origins {
+    tables.retain(|one| !replication.excludes(&one.table.schema, &one.table.name));
+    if is_two_way(replication) && !replication.require_origins {
         let message = "changes would loop, because conflicts.feedback_slots names a stream that \
                        runs the other way";
         let hint = "Set publisher.origin = \"none\" in both streams.";
         let stop = Stop::new(StopKind::Usage, message).hint(hint);
         findings.push(Finding::error("conflicts: origin", stop));
     }
-    if is_two_way(options) && settings.any(Rules::compares_times) {
+    if is_two_way(replication) && settings.any(Rules::compares_times) {
         findings.push(commit_times(publisher, "publisher").await);
     }
-    if is_two_way(options) {
+    if is_two_way(replication) {
         findings.extend(publications::differences(subscriber, &tables).await?);
     }
-    if is_two_way(options) || settings.any(Rules::is_convergent) {
+    if is_two_way(replication) || settings.any(Rules::is_convergent) {
         let theirs = sequences(publisher, &tables, false).await?;
         for (key, (column, ours)) in sequences(subscriber, &tables, true).await? {
             findings.extend(

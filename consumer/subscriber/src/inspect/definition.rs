@@ -1,7 +1,7 @@
 //! Turns the result of mapping a table into findings about its definition.
 
+use crate::config::ReplicationSettings;
 use walbraid_apply::mapping::{Mapped, MappingError};
-use walbraid_reader::config::Options;
 use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::sql::quote;
 
@@ -78,7 +78,11 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
 }
 
 /// Warnings about columns that can change or reject a published value.
-pub(super) fn columns(published: &Published, mapped: &Mapped, options: &Options) -> Vec<Finding> {
+pub(super) fn columns(
+    published: &Published,
+    mapped: &Mapped,
+    replication: &ReplicationSettings,
+) -> Vec<Finding> {
     let (name, subject, table) = (published.name(), published.subject(), &published.table);
     let mut findings = Vec::new();
     for (place, (target, source)) in mapped.columns().iter().zip(&published.columns).enumerate() {
@@ -108,7 +112,7 @@ pub(super) fn columns(published: &Published, mapped: &Mapped, options: &Options)
                  what it changes. If the loss is intended, list the column in \
                  consumer.allow_narrowing.",
             ));
-        } else if !is_same && !options.allows_narrowing(&table.schema, &table.name, column) {
+        } else if !is_same && !replication.allows_narrowing(&table.schema, &table.name, column) {
             findings.push(warning(
                 "columns have a different type than on the publisher",
                 differs(),

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tokio_postgres::types::{FromSql, Oid};
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::{LeafIdentity, ValueType};
-use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
+use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
-use walbraid_schemas::avro::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
-use walbraid_schemas::{Carrier, Column, Identity, Table};
+use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Carrier, Column, Identity, Table};
 use walbraid_wire::fetch_listing;
 
 use crate::database::catalog::leaves;
@@ -143,7 +143,7 @@ pub struct Published {
 
 /// What the publisher's catalog adds to the topic's description of a column.
 #[derive(Clone, Debug)]
-pub struct PublishedColumn {
+pub(crate) struct PublishedColumn {
     pub(super) type_sql: String,
     pub value_type: ValueType,
     /// The type's schema, unless the type is built in or a member of an extension.
@@ -306,7 +306,7 @@ impl Published {
     }
 
     /// The quoted name, for SQL on the publisher.
-    pub fn publisher_sql(&self) -> OnPublisher<String> {
+    pub(crate) fn publisher_sql(&self) -> OnPublisher<String> {
         let name = self.publisher_name.publisher_names();
         OnPublisher::new(quote::qualified(&name.schema, &name.name))
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::config::ReplicationSettings;
 use tokio_postgres::{Client, Error};
-use walbraid_reader::config::Options;
+use walbraid_schemas::envelope::sequences::SequenceName;
 use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::envelope::sequences::SequenceName;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 
 use super::published::Published;
 use crate::sequences::{catalog, polls};
@@ -19,13 +19,13 @@ const SUBJECT: &str = "subscriber: sequences";
 /// `sequences`. If `expects_all`, it also reports those of `sequences` that are missing.
 pub async fn check(
     subscriber: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     (tables, sequences): (&[Published], &[&SequenceName]),
     expects_all: bool,
 ) -> Result<Vec<Finding>, Error> {
     let mut names = sequences.to_vec();
-    names.retain(|name| !polls::is_excluded(options, name));
-    let fed = catalog::fed_columns(subscriber, &applied_tables(options, tables)).await?;
+    names.retain(|name| !polls::is_excluded(replication, name));
+    let fed = catalog::fed_columns(subscriber, &applied_tables(replication, tables)).await?;
     let mut locals =
         BTreeMap::from_iter(fed.into_iter().map(|one| (one.sequence.oid, one.sequence)));
     let mut findings = Vec::new();
@@ -49,10 +49,13 @@ pub async fn check(
 }
 
 /// The names of the tables that are not excluded.
-pub(super) fn applied_tables(options: &Options, tables: &[Published]) -> Vec<TableName> {
+pub(super) fn applied_tables(
+    replication: &ReplicationSettings,
+    tables: &[Published],
+) -> Vec<TableName> {
     let tables = tables.iter().map(|one| &one.table);
     tables
-        .filter(|table| !options.excludes(&table.schema, &table.name))
+        .filter(|table| !replication.excludes(&table.schema, &table.name))
         .map(|table| TableName::new(table.schema.as_str(), table.name.as_str()))
         .collect()
 }

@@ -8,10 +8,10 @@
 //! a partition the root is looked at too, under whose name rows are inserted as a rule: the
 //! sequence is the root's, and a partition that was a table before may not know it.
 
+use crate::config::ReplicationSettings;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error};
-use walbraid_reader::config::Options;
 use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_schemas::sql::quote;
 
@@ -58,42 +58,45 @@ struct SequenceColumn {
 /// A warning for each lagging sequence of the tables that are not excluded.
 pub async fn check(
     subscriber: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
 ) -> Result<Vec<Finding>, Error> {
     let mut replicated = None;
-    if options.replicates_sequences {
-        let fed = fed_columns(subscriber, &applied_tables(options, tables)).await?;
+    if replication.replicates_sequences {
+        let fed = fed_columns(subscriber, &applied_tables(replication, tables)).await?;
         replicated = Some(Vec::from_iter(fed.iter().map(|one| one.sequence.oid)));
     }
-    let mut columns = examine(subscriber, options, tables, replicated.as_deref()).await?;
+    let mut columns = examine(subscriber, replication, tables, replicated.as_deref()).await?;
     columns.retain(|column| column.lags == Some(true));
-    Ok(columns.iter().map(|one| finding(one, options)).collect())
+    Ok(columns
+        .iter()
+        .map(|one| finding(one, replication))
+        .collect())
 }
 
 /// For each readable column that one of `sequences` fills: the sequence, and the statement that
 /// advances it past the column's values if it lags.
 pub async fn catch_up(
     subscriber: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
     sequences: &[Oid],
 ) -> Result<Vec<(Oid, Option<String>)>, Error> {
     if sequences.is_empty() {
         return Ok(Vec::new());
     }
-    let columns = examine(subscriber, options, tables, Some(sequences)).await?;
+    let columns = examine(subscriber, replication, tables, Some(sequences)).await?;
     let statement = |one: &SequenceColumn| Some((one.oid, one.lags?.then(|| one.remedy())));
     Ok(columns.iter().filter_map(statement).collect())
 }
 
 async fn examine(
     subscriber: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
     sequences: Option<&[Oid]>,
 ) -> Result<Vec<SequenceColumn>, Error> {
-    let rows = query_columns(subscriber, NUMBERED, &applied_tables(options, tables)).await?;
+    let rows = query_columns(subscriber, NUMBERED, &applied_tables(replication, tables)).await?;
     subscriber.batch_execute(LOOK).await?;
     let mut columns = Vec::new();
     for row in rows {
@@ -195,9 +198,9 @@ impl SequenceColumn {
     }
 }
 
-fn finding(lagging: &SequenceColumn, options: &Options) -> Finding {
+fn finding(lagging: &SequenceColumn, replication: &ReplicationSettings) -> Finding {
     const SUBJECT: &str = "subscriber: sequences";
-    let summary = if options.replicates_sequences {
+    let summary = if replication.replicates_sequences {
         "sequences lag behind the rows"
     } else {
         "sequences are not replicated and lag behind the rows"

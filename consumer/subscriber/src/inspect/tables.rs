@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::config::ReplicationSettings;
 use futures_util::future::try_join_all;
 use walbraid_apply::mapping::Target;
 use walbraid_apply::table::relation::Relation;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::error::finding::{CheckId, Finding};
 use walbraid_wire::Sql;
@@ -21,11 +21,11 @@ const PIPELINED_MAX: usize = 64;
 /// Checks the definitions, privileges and indexes of `tables`. Closes the session.
 pub async fn check(
     subscriber: Sql,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
 ) -> Result<Vec<Finding>, Failure> {
     let session = open(subscriber).await?;
-    let targets = map_all(&session, options, &Vec::from_iter(tables)).await?;
+    let targets = map_all(&session, replication, &Vec::from_iter(tables)).await?;
     let access = query_each(&session, access::ACCESS, tables).await?;
     let leading = query_each(&session, indexes::LEADING, tables).await?;
     session.close().await;
@@ -35,11 +35,11 @@ pub async fn check(
         let (before, access) = (findings.len(), access.get(&place));
         match target {
             Ok(mapped) if mapped.is_excluded() => {
-                excluded.push(exclusion(published, options));
+                excluded.push(exclusion(published, replication));
                 continue;
             }
             Ok(mapped) => {
-                findings.extend(definition::columns(published, &mapped, options));
+                findings.extend(definition::columns(published, &mapped, replication));
                 findings.extend(indexes::partition_key(published, &mapped));
                 if let Some(leading) = leading.get(&place) {
                     let scan = indexes::full_scan(published, &mapped, leading);
@@ -75,14 +75,14 @@ pub async fn check(
 /// Only tables without an index on the published key are mapped, so this is quick.
 pub async fn scanned_in_full(
     subscriber: Sql,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
 ) -> Result<Vec<String>, Failure> {
     let session = open(subscriber).await?;
     let mut leading = query_each(&session, indexes::LEADING, tables).await?;
     leading.retain(|place, leading| indexes::lacks_index(&tables[*place].key, leading));
     let suspects: Vec<&Published> = leading.keys().map(|place| &tables[*place]).collect();
-    let targets = map_all(&session, options, &suspects).await?;
+    let targets = map_all(&session, replication, &suspects).await?;
     session.close().await;
     let mut names = Vec::new();
     for ((published, target), leading) in suspects.iter().zip(targets).zip(leading.values()) {
@@ -93,8 +93,8 @@ pub async fn scanned_in_full(
     Ok(names)
 }
 
-fn exclusion(published: &Published, options: &Options) -> Finding {
-    let reason = match options.excludes(&published.table.schema, &published.table.name) {
+fn exclusion(published: &Published, replication: &ReplicationSettings) -> Finding {
+    let reason = match replication.excludes(&published.table.schema, &published.table.name) {
         true => "excluded by consumer.exclude_tables",
         false => "skipped as the work table of a maintenance tool",
     };
@@ -107,7 +107,7 @@ async fn open(subscriber: Sql) -> Result<Session, Failure> {
 
 async fn map_all(
     session: &Session,
-    options: &Options,
+    replication: &ReplicationSettings,
     mut tables: &[&Published],
 ) -> Result<Vec<Target>, Failure> {
     let mut targets = Vec::with_capacity(tables.len());
@@ -116,7 +116,7 @@ async fn map_all(
         let count = targets.len().clamp(1, PIPELINED_MAX).min(tables.len());
         let (batch, rest) = tables.split_at(count);
         let relations = batch.iter().zip(read_relations(session, batch).await?);
-        let mapped = relations.map(|(one, relation)| map(session, options, one, relation));
+        let mapped = relations.map(|(one, relation)| map(session, replication, one, relation));
         targets.extend(try_join_all(mapped).await?);
         tables = rest;
     }
@@ -143,7 +143,7 @@ async fn read_relations(
 
 async fn map(
     session: &Session,
-    options: &Options,
+    replication: &ReplicationSettings,
     published: &Published,
     relation: Option<Arc<Relation>>,
 ) -> Result<Target, Failure> {
@@ -153,5 +153,5 @@ async fn map(
         .iter()
         .map(|one| one.value_type.clone())
         .collect();
-    target::map(session, options, table, &types, relation).await
+    target::map(session, replication, table, &types, relation).await
 }

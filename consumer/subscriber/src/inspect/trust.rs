@@ -3,8 +3,8 @@
 //! Defaults, constraints, index expressions and triggers run as the role that writes the row.
 //! Switching to the owner with SET ROLE would not help, because that code can switch back.
 
+use crate::config::ReplicationSettings;
 use tokio_postgres::{Client, Error};
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
@@ -98,20 +98,20 @@ impl UntrustedOwner {
 
 async fn find_owners(
     client: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
     is_subscriber: bool,
 ) -> Result<Vec<UntrustedOwner>, Error> {
     let (schemas, names): (Vec<&String>, Vec<&String>) = tables
         .iter()
-        .filter(|one| !options.excludes(&one.table.schema, &one.table.name))
+        .filter(|one| !replication.excludes(&one.table.schema, &one.table.name))
         .map(|one| (one.schema_on(is_subscriber), &one.table.name))
         .unzip();
     // The planner overestimates the recursion, and would compile it.
     client.batch_execute("SET jit = off").await?;
     let mut trusted = Vec::new();
     if is_subscriber {
-        trusted.clone_from(&options.trusted_roles);
+        trusted.clone_from(&replication.trusted_roles);
         // The administrator has chosen to share schema `walbraid` among this role's members.
         for row in client.query(&select_state_roles(), &[]).await? {
             trusted.push(row.try_get(0)?);
@@ -134,7 +134,7 @@ async fn find_owners(
 /// Warns of the subscriber's owners that could gain the consuming role's privileges.
 pub async fn check_subscriber(
     subscriber: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
 ) -> Result<Vec<Finding>, Failure> {
     let finding = |one: &UntrustedOwner| {
@@ -148,14 +148,14 @@ pub async fn check_subscriber(
         );
         one.finding("subscriber: owners", &hint)
     };
-    let owners = find_owners(subscriber, options, tables, true).await?;
+    let owners = find_owners(subscriber, replication, tables, true).await?;
     Ok(owners.iter().map(finding).collect())
 }
 
 /// Warns if the publisher's tables are read by a superuser but belong to ordinary roles.
 pub async fn check_publisher(
     publisher: &Client,
-    options: &Options,
+    replication: &ReplicationSettings,
     tables: &[Published],
 ) -> Result<Vec<Finding>, Failure> {
     let is_superuser = "SELECT current_setting('is_superuser')::boolean";
@@ -164,7 +164,7 @@ pub async fn check_publisher(
     }
     let hint = "Table copies and `walbraid verify` query the published tables. In publisher.url, \
                 use a role that has only LOGIN, REPLICATION and SELECT on those tables.";
-    let owners = find_owners(publisher, options, tables, false).await?;
+    let owners = find_owners(publisher, replication, tables, false).await?;
     let finding = |one: &UntrustedOwner| one.finding("publisher: owners", hint);
     Ok(owners.iter().map(finding).collect())
 }
@@ -179,6 +179,7 @@ pub async fn check_schema(subscriber: &Client) -> Result<Option<Finding>, Failur
     let message = format!("schema \"walbraid\" has version {version}, not {VERSION}");
     let mut finding = if schema::find_other_owner(subscriber).await?.is_none() {
         Finding::warning(subject, message, UPGRADE_HINT)
+            .detail("The subscriber is checked only after the upgrade.")
     } else {
         let message = format!("the consumer cannot start: {message}");
         Finding::error(

@@ -2,19 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use crate::config::ReplicationSettings;
 use tokio_postgres::Client;
-use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::sql::extensions::is_scheduler_name;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::inventory::{
     self, Difference, Entry, Inventory, InventoryDelta, Member, Remedy, TableName,
 };
-use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::extensions::is_scheduler_name;
+use walbraid_schemas::sql::work_table::is_work_table;
 
 use super::local::{self, LocalTables};
 use crate::store::inventories::Baseline;
-use crate::store::marks::{self, ClearCondition, Mark};
+use crate::store::marks::{ClearCondition, Mark};
+use crate::store::schema;
 
 /// How many formerly published tables are remembered.
 const RETIRED_MAX: usize = 10_000;
@@ -38,7 +40,7 @@ pub async fn published_tables(
     client: &Client,
     stream: &str,
 ) -> Result<Option<Vec<TableName>>, Failure> {
-    if !marks::is_available(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(None);
     }
     let baseline = Baseline::load(client, stream).await?;
@@ -47,7 +49,7 @@ pub async fn published_tables(
 
 /// Whether the producer's last report says that the publisher's database has large objects.
 pub async fn publisher_has_large_objects(client: &Client, stream: &str) -> Result<bool, Failure> {
-    if !marks::is_available(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(false);
     }
     let baseline = Baseline::load(client, stream).await?;
@@ -60,15 +62,15 @@ pub async fn pending(
     client: &Client,
     stream: &str,
     inventory: &Inventory,
-    options: &Options,
+    replication: &ReplicationSettings,
 ) -> Result<Vec<Mark>, Failure> {
-    if marks::is_available(client).await?
+    if schema::is_installed(client).await?
         && let Some(mut baseline) = Baseline::load(client, stream).await?
         && baseline.inventory.taken < inventory.taken
     {
         baseline.forget_columns(client).await?;
         let local = LocalTables::read(client).await?;
-        return Ok(baseline.marks(&baseline.inventory, inventory, &local, options));
+        return Ok(baseline.marks(&baseline.inventory, inventory, &local, replication));
     }
     Ok(Vec::new())
 }
@@ -81,16 +83,16 @@ impl Baseline {
         old: &Inventory,
         next: &Inventory,
         local: &LocalTables,
-        options: &Options,
+        replication: &ReplicationSettings,
     ) -> Vec<Mark> {
         let mut differences = inventory::differences(old, next);
         differences.extend(self.columns.differences(old, next));
-        let is_carried = |oid| options.replicates_ddl && old.is_table_captured_until(next, oid);
+        let is_carried = |oid| replication.replicates_ddl && old.is_table_captured_until(next, oid);
         differences.retain(|one| {
             !is_carried(one.member.oid)
                 || MarkCause::from_name(one.cause).is_missed_by_ddl_replication()
         });
-        if options.replicates_ddl {
+        if replication.replicates_ddl {
             differences.extend(old.find_unseen_columns(next));
         }
         let mut marks: Vec<Mark> = differences
@@ -110,7 +112,7 @@ impl Baseline {
             let reason = "on the publisher, it was replaced by another table";
             marks.push(Mark::with_cause(table.clone(), MarkCause::Replaced, reason));
         }
-        if options.is_two_way() {
+        if replication.is_two_way() {
             for member in next
                 .members
                 .iter()
@@ -128,7 +130,7 @@ impl Baseline {
             let (schema, name) = (&mark.table.schema, &mark.table.name);
             let is_skipped = (is_work_table(schema, name) || is_scheduler_name(schema, name))
                 && local.oid(&mark.table).is_none();
-            !(is_skipped || options.excludes(schema, name) || local.resolves(mark))
+            !(is_skipped || replication.excludes(schema, name) || local.resolves(mark))
         });
         for mark in &mut marks {
             mark.seen_lsn = Some(Lsn(next.taken.1));
@@ -194,17 +196,17 @@ impl Baseline {
         old: &Inventory,
         delta: &InventoryDelta,
         local: &LocalTables,
-        options: &Options,
+        replication: &ReplicationSettings,
     ) -> bool {
         self.columns.record(old, &delta.after);
-        let is_complete = delta.apply_renamed(&mut self.inventory, &options.schema_map);
+        let is_complete = delta.apply_renamed(&mut self.inventory, &replication.schema_map);
         self.retire_tables(old);
         for member in &old.members {
             self.excluded.remove(&member.oid);
         }
         for member in &delta.after.members {
             note_copy(&mut self.copies, member, local);
-            if is_excluded(member, options) {
+            if is_excluded(member, replication) {
                 self.excluded.insert(member.oid);
             }
         }
@@ -273,9 +275,9 @@ impl Baseline {
     }
 
     /// Updates which members the consumer skips, and returns whether any changed.
-    pub(super) fn find_excluded(&mut self, options: &Options) -> bool {
+    pub(super) fn find_excluded(&mut self, replication: &ReplicationSettings) -> bool {
         let members = self.inventory.members.iter();
-        let members = members.filter(|one| is_excluded(one, options));
+        let members = members.filter(|one| is_excluded(one, replication));
         let excluded = BTreeSet::from_iter(members.map(|one| one.oid));
         let has_changed = std::mem::replace(&mut self.excluded, excluded) != self.excluded;
         if has_changed {
@@ -308,8 +310,8 @@ fn was_emptied(member: &Member, old: &Inventory) -> bool {
         && member.oid <= old.last_oid
 }
 
-fn is_excluded(member: &Member, options: &Options) -> bool {
-    options.excludes(&member.target().schema, &member.target().name)
+fn is_excluded(member: &Member, replication: &ReplicationSettings) -> bool {
+    replication.excludes(&member.target().schema, &member.target().name)
 }
 
 /// Updates which local relation holds the member's rows, and returns whether that changed. A
@@ -336,9 +338,10 @@ mod tests {
     #[test]
     fn a_table_that_was_truncated_before_it_joined_is_marked_only_in_two_way_replication() {
         let count_marks = |file: u32, is_two_way: bool| {
-            let (mut baseline, mut options) = (Baseline::default(), Options::default());
+            let (mut baseline, mut replication) =
+                (Baseline::default(), ReplicationSettings::default());
             baseline.inventory.last_oid = 20_000;
-            options
+            replication
                 .conflicts
                 .feedback_slots
                 .extend(is_two_way.then(|| "back".to_owned()));
@@ -351,7 +354,7 @@ mod tests {
                     &baseline.inventory,
                     &next,
                     &LocalTables::default(),
-                    &options,
+                    &replication,
                 )
                 .len()
         };

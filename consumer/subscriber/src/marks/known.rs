@@ -6,11 +6,11 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Member, TableName};
 
 use crate::store::inventories::Baseline;
-use crate::store::marks;
+use crate::store::schema;
 
 /// The members of the last inventory, each with the subscriber's relation that holds its rows.
 pub async fn known_members(client: &Client, stream: &str) -> Result<Vec<(Member, Oid)>, Failure> {
-    if !marks::is_available(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(Vec::new());
     }
     let baseline = Baseline::load(client, stream).await?.unwrap_or_default();
@@ -28,7 +28,7 @@ pub async fn written_tables(
     client: &Client,
     stream: &str,
 ) -> Result<Option<(Vec<TableName>, Vec<Oid>)>, Failure> {
-    if !marks::is_available(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(None);
     }
     Ok(Baseline::load(client, stream).await?.map(|baseline| {

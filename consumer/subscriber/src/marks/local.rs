@@ -6,8 +6,8 @@ use std::iter::successors;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
 use walbraid_schemas::inventory::{COLUMN_KIND, TableName};
+use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
 
 use crate::store::marks::Mark;
 

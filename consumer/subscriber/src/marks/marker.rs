@@ -15,15 +15,15 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::config::ReplicationSettings;
 use futures_util::future::try_join;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::inventory::{
     Inventory, InventoryDelta, InventoryUpdate, Member, Reassembler, TableName,
 };
-use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
@@ -44,7 +44,7 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
 pub struct MarkTracker {
     stream: String,
     incarnation: Incarnation,
-    options: Options,
+    replication: ReplicationSettings,
     tables_marked: Gauge,
     /// Inventories are in lane 0, so only its marker maintains the baseline and reports marks.
     pub is_leader: bool,
@@ -71,11 +71,11 @@ pub struct MarkTracker {
 }
 
 impl MarkTracker {
-    pub fn new(stream: &Stream, options: Options, tables_marked: Gauge) -> Self {
+    pub fn new(stream: &Stream, replication: ReplicationSettings, tables_marked: Gauge) -> Self {
         Self {
             stream: stream.name.clone(),
             incarnation: stream.incarnation,
-            options,
+            replication,
             tables_marked,
             is_leader: true,
             inventory_gap: Arc::default(),
@@ -109,7 +109,7 @@ impl MarkTracker {
     }
 
     pub fn is_two_way(&self) -> bool {
-        self.options.is_two_way()
+        self.replication.is_two_way()
     }
 
     /// Queues a mark that every record may repeat. One that is known already waits for the next
@@ -141,7 +141,7 @@ impl MarkTracker {
     /// Takes a chunk of an inventory from the topic.
     pub fn receive(&mut self, chunk: &[u8]) {
         if let Some(update) = self.chunks.push_update(self.incarnation, chunk) {
-            let update = OnPublisher::new(update).rename(&self.options.schema_map);
+            let update = OnPublisher::new(update).rename(&self.replication.schema_map);
             self.inventories.push_back(update);
             self.needs_save = true;
         }
@@ -192,7 +192,7 @@ impl MarkTracker {
                 self.adopt_baseline(stored);
             }
             if let Some(baseline) = &mut self.baseline {
-                self.baseline_changed |= baseline.find_excluded(&self.options);
+                self.baseline_changed |= baseline.find_excluded(&self.replication);
                 self.baseline_changed |= baseline.lacks_row_filters();
             }
             for Mark {
@@ -204,7 +204,7 @@ impl MarkTracker {
             {
                 if MarkCause::from_name(&cause) == MarkCause::Narrowed
                     && self
-                        .options
+                        .replication
                         .allows_narrowing(&table.schema, &table.name, &subject)
                 {
                     self.unmark(table, &cause, &subject);
@@ -305,7 +305,7 @@ impl MarkTracker {
                 continue;
             }
             if let Some(baseline) = &self.baseline
-                && let Some(stop) = baseline.find_renamed_schema(&update, local, &self.options)
+                && let Some(stop) = baseline.find_renamed_schema(&update, local, &self.replication)
             {
                 self.inventories.push_front(update);
                 return Err(Failure::Definite(stop));
@@ -326,7 +326,7 @@ impl MarkTracker {
         }
         let baseline = self.baseline.insert(known.unwrap_or_default());
         baseline.advance(next, local);
-        baseline.find_excluded(&self.options);
+        baseline.find_excluded(&self.replication);
         (self.baseline_changed, self.is_gap_reported) = (true, false);
     }
 
@@ -339,7 +339,7 @@ impl MarkTracker {
                 let old = baseline.inventory.select(&delta.scope());
                 self.add_marks(baseline, (&old, &delta.after), marks, local);
                 self.baseline_changed = true;
-                baseline.advance_part(&old, delta, local, &self.options)
+                baseline.advance_part(&old, delta, local, &self.replication)
             }
             other => {
                 let empty = Baseline::default();
@@ -368,7 +368,7 @@ impl MarkTracker {
         marks: &mut Vec<Mark>,
         local: &LocalTables,
     ) {
-        let found = baseline.marks(old, next, local, &self.options);
+        let found = baseline.marks(old, next, local, &self.replication);
         let carried = self.follow_renames(marks, (old, next), local);
         for mark in found.into_iter().chain(carried) {
             marks.push(mark.clone());
@@ -387,7 +387,7 @@ impl MarkTracker {
     ) -> Vec<Mark> {
         let mut renames: HashSet<(TableName, TableName)> = HashSet::new();
         // A replicated rename moves the marks itself.
-        let replicates_ddl = self.options.replicates_ddl;
+        let replicates_ddl = self.replication.replicates_ddl;
         let is_carried = |oid| replicates_ddl && earlier.is_table_captured_until(next, oid);
         let uncarried = earlier.members.iter().filter(|was| !is_carried(was.oid));
         for was in uncarried {
@@ -487,7 +487,7 @@ mod tests {
 
     use super::*;
 
-    fn build_tracker(options: Options) -> MarkTracker {
+    fn build_tracker(replication: ReplicationSettings) -> MarkTracker {
         let stream = Stream {
             name: "shop".to_owned(),
             incarnation: Incarnation([0; 16]),
@@ -497,7 +497,7 @@ mod tests {
             topic: "shop".to_owned(),
             start_lsn: Lsn(1),
         };
-        MarkTracker::new(&stream, options, Gauge::default())
+        MarkTracker::new(&stream, replication, Gauge::default())
     }
 
     #[test]
@@ -513,7 +513,7 @@ mod tests {
             member.routes.push((1, 1));
             next.members.push(member);
         }
-        let mut tracker = build_tracker(Options::default());
+        let mut tracker = build_tracker(ReplicationSettings::default());
         tracker.mark(marks[1].clone());
         tracker.keep_reused(&marks, &next);
         assert_eq!(tracker.to_keep, [marks[0].clone().seen_at(Lsn(0))]);
@@ -538,9 +538,9 @@ mod tests {
             baseline
         };
         for (stored_lsn, mark_count, final_lsn) in [(1, 1, 2), (2, 0, 2), (3, 0, 3)] {
-            let mut options = Options::default();
-            options.conflicts.feedback_slots.push("back".to_owned());
-            let mut tracker = build_tracker(options);
+            let mut replication = ReplicationSettings::default();
+            replication.conflicts.feedback_slots.push("back".to_owned());
+            let mut tracker = build_tracker(replication);
             tracker.baseline = Some(build_baseline(2));
             tracker.adopt_baseline(build_baseline(stored_lsn));
             tracker
@@ -566,11 +566,11 @@ mod tests {
             tracker.follow_delta(&delta, &mut Vec::new(), &LocalTables::default());
             tracker.inventory_gap.notified().now_or_never().is_some()
         };
-        let mut tracker = build_tracker(Options::default());
+        let mut tracker = build_tracker(ReplicationSettings::default());
         assert!(follow(&mut tracker));
         assert!(!follow(&mut tracker));
 
-        let mut tracker = build_tracker(Options::default());
+        let mut tracker = build_tracker(ReplicationSettings::default());
         tracker.baseline = Some(Baseline {
             inventory: old,
             ..Baseline::default()

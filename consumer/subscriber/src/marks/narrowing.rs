@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio_postgres::types::Type;
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_schemas::envelope::{Change, Fragment, Part, decode_change};
 use walbraid_schemas::Lsn;
+use walbraid_schemas::envelope::{Change, Fragment, Part, decode_change};
 use walbraid_schemas::sql::quote;
 
 /// A larger row is judged by its column types, to avoid a second copy of it in memory.

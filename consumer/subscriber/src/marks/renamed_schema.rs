@@ -6,10 +6,10 @@
 
 use std::collections::HashSet;
 
-use walbraid_reader::config::Options;
+use crate::config::ReplicationSettings;
 use walbraid_schemas::inventory::{InventoryUpdate, Member};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 
 use super::local::LocalTables;
 use crate::store::inventories::Baseline;
@@ -30,10 +30,10 @@ impl Baseline {
         &self,
         update: &InventoryUpdate,
         local: &LocalTables,
-        options: &Options,
+        replication: &ReplicationSettings,
     ) -> Option<Stop> {
-        let map = &options.schema_map;
-        if map.is_empty() || options.replicates_ddl {
+        let map = &replication.schema_map;
+        if map.is_empty() || replication.replicates_ddl {
             return None;
         }
         let (next, scope) = match update {
@@ -58,7 +58,7 @@ impl Baseline {
             if kept.contains(&old.schema)
                 || known.contains(&new.schema)
                 || map.find_source(&new.schema).is_some()
-                || options.excludes(&new.schema, &new.name)
+                || replication.excludes(&new.schema, &new.name)
                 || copy.is_some_and(|copy| local.belongs(*copy, new))
             {
                 return None;
@@ -78,8 +78,8 @@ impl Baseline {
 #[cfg(test)]
 mod tests {
     use walbraid_schemas::inventory::{Inventory, TableName};
-    use walbraid_schemas::sql::pattern::Pattern;
     use walbraid_schemas::schema_map::SchemaMap;
+    use walbraid_schemas::sql::pattern::Pattern;
 
     use super::*;
 
@@ -95,9 +95,9 @@ mod tests {
 
     #[test]
     fn only_a_move_of_all_tables_from_a_mapped_schema_to_a_new_one_is_refused() {
-        let mut options = Options::default();
-        options.schema_map = SchemaMap::parse(&["public=billing", "old=archive"]).unwrap();
-        options.exclude_tables = vec![Pattern::of_tables("excluded.*").unwrap()];
+        let mut replication = ReplicationSettings::default();
+        replication.schema_map = SchemaMap::parse(&["public=billing", "old=archive"]).unwrap();
+        replication.exclude_tables = vec![Pattern::of_tables("excluded.*").unwrap()];
         let baseline = Baseline {
             inventory: create_inventory(["billing", "billing", "audit"]),
             ..Baseline::default()
@@ -116,7 +116,7 @@ mod tests {
             (["billing", "billing", "new"], false),
         ] {
             let update = InventoryUpdate::Whole(Box::new(create_inventory(schemas)));
-            let stop = baseline.find_renamed_schema(&update, &LocalTables::default(), &options);
+            let stop = baseline.find_renamed_schema(&update, &LocalTables::default(), &replication);
             assert_eq!(stop.is_some(), is_refused, "{schemas:?}");
         }
     }

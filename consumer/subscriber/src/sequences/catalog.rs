@@ -8,9 +8,9 @@ use std::sync::{Arc, LazyLock};
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error, Row, ToStatement};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::envelope::sequences::{SEQUENCE_USES, SequenceName};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
-use walbraid_schemas::envelope::sequences::{SEQUENCE_USES, SequenceName};
 
 use super::definition::SequenceDefinition;
 use super::range::ValueRange;
@@ -127,7 +127,7 @@ FROM (SELECT xmin FROM pg_sequence UNION ALL SELECT xmin FROM pg_attrdef) versio
 
 /// A sequence on the subscriber.
 #[derive(Debug, PartialEq)]
-pub struct LocalSequence {
+pub(crate) struct LocalSequence {
     pub oid: Oid,
     /// Its qualified name, for messages.
     pub name: String,

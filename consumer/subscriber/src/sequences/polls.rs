@@ -12,13 +12,13 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use crate::config::ReplicationSettings;
 use futures_util::future::join_all;
 use tokio_postgres::{Client, Statement};
-use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceName};
-use walbraid_schemas::{LinkKind, Part};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{LinkKind, Part};
 
 use super::catalog::{self, LocalSequence};
 use super::rows::RowTracker;
@@ -69,11 +69,11 @@ pub struct PolledValues {
 }
 
 /// Whether `consumer.exclude_tables` matches the sequence or the table that owns it.
-pub(crate) fn is_excluded(options: &Options, sequence: &SequenceName) -> bool {
+pub(crate) fn is_excluded(replication: &ReplicationSettings, sequence: &SequenceName) -> bool {
     let owner = sequence.owner.iter().map(|(table, _)| table);
     owner
         .chain([&sequence.name])
-        .any(|name| options.excludes(&sequence.schema, name))
+        .any(|name| replication.excludes(&sequence.schema, name))
 }
 
 /// Whether a value that was polled [`WARNING_DELAY`] ago can still be ahead of the subscriber.
@@ -89,7 +89,7 @@ impl PolledValues {
         self.pending.len()
     }
 
-    pub fn receive(&mut self, batch: SequenceBatch, options: &Options) {
+    pub fn receive(&mut self, batch: SequenceBatch, replication: &ReplicationSettings) {
         if batch.starts_round {
             self.pending
                 .retain(|_, pending| std::mem::take(&mut pending.is_current));
@@ -97,7 +97,7 @@ impl PolledValues {
                 .retain(|_, (settled, _)| std::mem::take(&mut settled.is_current));
         }
         for polled in batch.values {
-            if is_excluded(options, &polled.sequence) {
+            if is_excluded(replication, &polled.sequence) {
                 continue;
             }
             self.settled.remove(&polled.sequence);
@@ -287,7 +287,7 @@ mod tests {
     use walbraid_schemas::envelope::sequences::SequenceValue;
 
     use super::*;
-    use walbraid_reader::config::Pattern;
+    use walbraid_schemas::sql::pattern::Pattern;
 
     fn batch(starts_round: bool, names: &[&str]) -> SequenceBatch {
         let value = |name: &&str| {
@@ -315,12 +315,12 @@ mod tests {
 
     #[test]
     fn a_value_is_dropped_when_a_whole_round_has_not_repeated_it() {
-        let (mut polled, options) = (PolledValues::default(), Options::default());
-        polled.receive(batch(true, &["kept", "dropped"]), &options);
-        polled.receive(batch(true, &[]), &options);
-        polled.receive(batch(false, &["kept"]), &options);
+        let (mut polled, replication) = (PolledValues::default(), ReplicationSettings::default());
+        polled.receive(batch(true, &["kept", "dropped"]), &replication);
+        polled.receive(batch(true, &[]), &replication);
+        polled.receive(batch(false, &["kept"]), &replication);
         assert_eq!(polled.count(), 2);
-        polled.receive(batch(true, &[]), &options);
+        polled.receive(batch(true, &[]), &replication);
         assert!(polled.pending.keys().map(|one| &one.name).eq(["kept"]));
     }
 
@@ -329,7 +329,7 @@ mod tests {
         let names = Vec::from_iter((0..=PIPELINED_VALUES_MAX).map(|number| format!("s{number}")));
         let names = Vec::from_iter(names.iter().map(String::as_str));
         let mut polled = PolledValues::default();
-        polled.receive(batch(true, &names), &Options::default());
+        polled.receive(batch(true, &names), &ReplicationSettings::default());
         let first = polled.list_pending(None);
         let second = polled.list_pending(first.last());
         assert_eq!((first.len(), second.len()), (PIPELINED_VALUES_MAX, 1));
@@ -339,12 +339,13 @@ mod tests {
 
     #[test]
     fn excluded_sequences_and_those_of_excluded_tables_are_ignored() {
-        let (mut polled, mut options) = (PolledValues::default(), Options::default());
+        let (mut polled, mut replication) =
+            (PolledValues::default(), ReplicationSettings::default());
         for pattern in ["public.a", "public.b_table"] {
             let pattern = Pattern::of_tables(pattern).unwrap();
-            options.exclude_tables.push(pattern);
+            replication.exclude_tables.push(pattern);
         }
-        polled.receive(batch(true, &["a", "b", "c"]), &options);
+        polled.receive(batch(true, &["a", "b", "c"]), &replication);
         assert!(polled.pending.keys().map(|one| &one.name).eq(["c"]));
     }
 }

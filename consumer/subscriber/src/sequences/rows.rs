@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use lru::LruCache;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::recent::RecentMap;
+use walbraid_schemas::process::CACHED_TABLES_MAX;
 use walbraid_schemas::row::Reader;
 use walbraid_schemas::{Change, Part, Table, TableRef, Value};
 
@@ -37,9 +38,8 @@ struct TrackedTable {
 }
 
 /// What one mapper knows about the sequences of its tables.
-#[derive(Default)]
 pub struct RowTracker {
-    tables: RecentMap<TableRef, TrackedTable>,
+    tables: LruCache<TableRef, TrackedTable>,
     /// Increases whenever a sequence or a default may have changed.
     generation: u64,
     /// A value that each sequence has reached.
@@ -49,11 +49,23 @@ pub struct RowTracker {
     fragments: FragmentStore,
 }
 
+impl Default for RowTracker {
+    fn default() -> Self {
+        Self {
+            tables: LruCache::unbounded(),
+            generation: 0,
+            reached: BTreeMap::default(),
+            sentinels: BTreeSet::default(),
+            fragments: FragmentStore::default(),
+        }
+    }
+}
+
 impl RowTracker {
     /// Returns whether the table's columns were read since it got this mapping, which is its
     /// current one. If so, its rows are scanned from now on.
     pub fn confirm_table(&mut self, table: &TableRef, mapping_id: u64) -> bool {
-        match self.tables.get(table) {
+        match self.tables.get_mut(table) {
             Some(tracked) if tracked.mapping_id == mapping_id => {
                 tracked.confirmed_in = self.generation;
                 true
@@ -113,7 +125,7 @@ impl RowTracker {
             table: Arc::clone(table),
             columns,
         };
-        self.tables.insert(reference, tracked);
+        self.tables.put(reference, tracked);
     }
 
     /// Forgets the tables and the values of all sequences.
@@ -131,12 +143,15 @@ impl RowTracker {
     /// Another lane's poll may also have set a sequence back to its lower part.
     pub fn trim(&mut self) {
         self.sentinels.clear();
-        for (_, column) in self.tables.values().flat_map(|table| &table.columns) {
+        for (_, column) in self.tables.iter().flat_map(|(_, table)| &table.columns) {
             if column.range.has_lower_part() {
                 self.reached.remove(&column.sequence.oid);
             }
         }
-        self.tables.trim();
+        // Only here is no record being scanned, which needs all of its tables.
+        while self.tables.len() > CACHED_TABLES_MAX.get() {
+            self.tables.pop_lru();
+        }
     }
 
     pub fn has_reached(&self, sequence: &LocalSequence, value: i64) -> bool {

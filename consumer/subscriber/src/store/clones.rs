@@ -65,21 +65,18 @@ pub async fn record(sql: &Sql, stream: &str, start: &CloneStart) -> Result<(), F
 
 /// The stream's start, if its subscriber began as a clone. The database may lack the schema.
 pub async fn read(sql: &Sql, stream: &str) -> Result<Option<CloneStart>, Failure> {
-    if schema::version(sql).await?.is_none() {
+    if !schema::is_installed(sql).await? {
         return Ok(None);
     }
-    // Schemas before version 6 lack the columns.
-    let select = "SELECT (r ->> 'clone_lsn')::pg_lsn, r ->> 'clone_lsn_source',
-                         (r ->> 'clone_is_proven')::boolean
-                  FROM walbraid.streams s, to_jsonb(s) r
-                  WHERE s.stream = $1 AND r ->> 'clone_lsn' IS NOT NULL";
+    let select = "SELECT clone_lsn, clone_lsn_source, clone_is_proven FROM walbraid.streams
+                  WHERE stream = $1 AND clone_lsn IS NOT NULL";
     let Some(row) = sql.query_opt(select, &[&stream]).await? else {
         return Ok(None);
     };
     Ok(Some(CloneStart {
-        lsn: Lsn(row.try_get::<_, PgLsn>(0)?.into()),
-        source: CloneLsnSource::parse(row.try_get(1)?),
-        is_proven: row.try_get(2)?,
+        lsn: Lsn(row.try_get::<_, PgLsn>("clone_lsn")?.into()),
+        source: CloneLsnSource::parse(row.try_get("clone_lsn_source")?),
+        is_proven: row.try_get("clone_is_proven")?,
     }))
 }
 

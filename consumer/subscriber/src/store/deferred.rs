@@ -1,7 +1,4 @@
 //! `walbraid.deferred_ddl`: the statements that run after a copy, at an LSN, or beside the stream.
-//!
-//! A statement's text starts with a comment that repeats its facts, for a running consumer of
-//! 0.3.0. If a writer stores only that text, a trigger fills the columns from the comment.
 
 pub mod builds;
 
@@ -12,11 +9,11 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{PgLsn, ToSql, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Lsn, StopKind};
 use walbraid_wire::Sql;
 
-use super::schema::{self, SchemaFeature};
+use super::schema;
 use crate::database::catalog::Session;
 use crate::database::encoding::{escaped, unescaped};
 
@@ -34,9 +31,8 @@ pub(crate) const WAITING_TABLES: &str = "
 pub(crate) const HAS_BUILDS: &str = "
     EXISTS (SELECT FROM walbraid.deferred_ddl_writer WHERE stream = $1 AND kind = 'index build')";
 
-/// A condition: the statement `d` is an index build. It also works before schema version 6.
-const IS_BUILD: &str = r#"coalesce(to_jsonb(d) ->> 'kind' = 'index build',
-    starts_with(d.statement, '-- walbraid {"build":'))"#;
+/// A condition: the statement is an index build.
+const IS_BUILD: &str = "kind IS NOT DISTINCT FROM 'index build'";
 
 /// The columns of [`DeferredFacts`].
 const FACT_COLUMNS: &str = "kind, uses, checked_key, index_name, index_table, index_target, \
@@ -94,7 +90,7 @@ pub struct DeferredFacts {
     pub follow_ups: Vec<String>,
 }
 
-/// A stored statement. Rows are read as JSON, because earlier schema versions lack columns.
+/// A stored statement.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 pub struct DeferredRow {
     /// Its id. Statements run in this order.
@@ -105,7 +101,7 @@ pub struct DeferredRow {
     pub statement: String,
     /// Why it failed.
     pub error: Option<String>,
-    /// `None` if the statement is plain SQL, or the schema is older than version 6.
+    /// `None` if the statement is plain SQL.
     #[serde(flatten)]
     pub facts: Option<DeferredFacts>,
 }
@@ -153,9 +149,9 @@ fn select_due_sql(choice: &str) -> String {
     select_sql("deferred_ddl_writer", &condition, &DUE_ROWS_MAX.to_string())
 }
 
-/// A FROM clause for one row with the facts in the parameter `$number`.
-fn facts_sql(number: u32) -> String {
-    format!("jsonb_populate_record(NULL::walbraid.deferred_ddl, ${number}::text::jsonb)")
+/// A FROM clause for one row with the facts in `json`, which is an SQL expression.
+fn facts_sql(json: &str) -> String {
+    format!("jsonb_populate_record(NULL::walbraid.deferred_ddl, {json}::text::jsonb)")
 }
 
 /// A condition: the statement is no index build, and the lanes of stream `$1` have reached its LSN.
@@ -178,27 +174,8 @@ fn escape_table(sql: &Sql, table: Option<&TableName>) -> (Option<String>, Option
     names.unzip()
 }
 
-/// Stores a statement that waits for the load of `table`, or until all tables are ready. With
-/// `facts`, it needs schema version 6.
-pub async fn insert(
-    sql: &Sql,
-    stream: &str,
-    table: Option<&TableName>,
-    statement: &str,
-    facts: Option<&DeferredFacts>,
-) -> Result<(), Failure> {
-    let Some(facts) = facts else {
-        let (schema, name) = escape_table(sql, table);
-        let insert = "INSERT INTO walbraid.deferred_ddl_writer
-                          (stream, table_schema, table_name, statement) VALUES ($1, $2, $3, $4)";
-        sql.execute(insert, &[&stream, &schema, &name, &statement])
-            .await?;
-        return Ok(());
-    };
-    insert_all(sql, stream, &[(table, statement.to_owned(), facts.clone())]).await
-}
-
-/// Like [`insert`] for each table, statement and facts. The ids follow their order.
+/// Stores statements that wait for the load of their table, or until all tables are ready. The ids
+/// follow their order.
 pub async fn insert_all(
     sql: &Sql,
     stream: &str,
@@ -262,8 +239,9 @@ pub async fn insert_validation(
     statement: &str,
 ) -> Result<(), Failure> {
     let insert = "INSERT INTO walbraid.deferred_ddl_writer
-                      (stream, statement, key_oid, key_relation, key_name)
-                  SELECT $1, $2, oid, conrelid, conname FROM pg_constraint WHERE oid = $3";
+                      (stream, statement, kind, key_oid, key_relation, key_name)
+                  SELECT $1, $2, 'statement', oid, conrelid, conname
+                  FROM pg_constraint WHERE oid = $3";
     sql.execute(insert, &[&stream, &statement, &key]).await?;
     Ok(())
 }
@@ -301,17 +279,16 @@ pub async fn insert_until(
     lsn: Lsn,
     statements: &[String],
 ) -> Result<(), Failure> {
-    let insert = "INSERT INTO walbraid.deferred_ddl_writer (stream, after_lsn, statement)
-                  SELECT $1, $2, unnest($3::text[])";
+    let insert = "INSERT INTO walbraid.deferred_ddl_writer (stream, after_lsn, kind, statement)
+                  SELECT $1, $2, 'statement', unnest($3::text[])";
     sql.execute(insert, &[&stream, &PgLsn::from(lsn.0), &statements])
         .await?;
     Ok(())
 }
 
-/// The stream's statements, in order. This works on every schema version, and for a role that may
-/// only read.
+/// The stream's statements, in order. This works for a role that may only read.
 pub async fn read_all(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failure> {
-    if !schema::supports(sql, SchemaFeature::TableSync).await? {
+    if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
     select(
@@ -407,12 +384,14 @@ pub fn delete_sql(id: i32) -> String {
     format!("DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}")
 }
 
-/// The SQL that replaces a statement by the stored text of its remainder, for the batch that runs
-/// its first part. If `is_complete` holds by then, the statement is deleted.
-pub fn replace_sql(id: i32, remainder: &str, is_complete: &str) -> String {
+/// The SQL that replaces a statement by its remainder, for the batch that runs its first part. If
+/// `is_complete` holds by then, the statement is deleted.
+pub fn replace_sql(id: i32, remainder: &str, facts: &DeferredFacts, is_complete: &str) -> String {
+    let facts = facts_sql(&quote::literal(&serde_json::json!(facts).to_string()));
     format!(
-        "{} AND {is_complete}; \
-         UPDATE walbraid.deferred_ddl_writer SET statement = {} WHERE id = {id}",
+        "{} AND {is_complete}; UPDATE walbraid.deferred_ddl_writer \
+         SET statement = {}, ({FACT_COLUMNS}) = (SELECT {FACT_COLUMNS} FROM {facts}) \
+         WHERE id = {id}",
         delete_sql(id),
         quote::literal(remainder)
     )
@@ -428,8 +407,9 @@ pub async fn delete(sql: &Sql, id: i32) -> Result<Option<DeferredRow>, Failure> 
 
 /// Deletes the stream's statements, except its index builds.
 pub async fn delete_statements(sql: &Sql, stream: &str) -> Result<(), Failure> {
-    let delete =
-        format!("DELETE FROM walbraid.deferred_ddl_writer d WHERE stream = $1 AND NOT {IS_BUILD}");
+    let delete = format!(
+        "DELETE FROM walbraid.deferred_ddl_writer d WHERE stream = $1 AND NOT ({IS_BUILD})"
+    );
     sql.execute(&delete, &[&stream]).await?;
     Ok(())
 }
@@ -460,9 +440,9 @@ mod tests {
         assert_eq!(read(columns.clone()).facts, Some(facts));
         columns["kind"] = Value::Null;
         assert_eq!(read(columns).facts, None);
-        let of_version_5 = read(json!({ "table_schema": "a", "table_name": "\\u{3a9}" }));
-        assert_eq!(of_version_5.facts, None);
-        assert_eq!(of_version_5.table("LATIN1"), Some(TableName::new("a", "Ω")));
+        let plain = read(json!({ "table_schema": "a", "table_name": "\\u{3a9}" }));
+        assert_eq!(plain.facts, None);
+        assert_eq!(plain.table("LATIN1"), Some(TableName::new("a", "Ω")));
     }
 
     #[test]

@@ -86,9 +86,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<EndRecord>, Fa
 pub(super) async fn read_targets(client: &Client) -> Result<BTreeMap<String, String>, Failure> {
     let mut owners = BTreeMap::new();
     if is_readable(client).await? {
-        // The conversion to JSON lets this run on a schema that lacks the column.
-        let select = "SELECT stream, unnest(r.target_schemas) AS target
-            FROM walbraid.ended_streams e, jsonb_to_record(to_jsonb(e)) r (target_schemas text[])";
+        let select = "SELECT stream, unnest(target_schemas) AS target FROM walbraid.ended_streams";
         for row in client.query_typed(select, &[]).await? {
             owners.insert(row.try_get("target")?, row.try_get("stream")?);
         }
@@ -103,7 +101,6 @@ pub async fn replace_stream(
     end: StreamEnd,
     successor: Option<&str>,
 ) -> Result<bool, Failure> {
-    schema::upgrade(client).await?;
     client
         .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
         .await?;

@@ -11,8 +11,6 @@ use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
-use crate::store::schema;
-
 /// A record counts for this long after the end of its comparison.
 const IS_RECENT: &str = "stored_at > now() - interval '24 hours'";
 
@@ -39,16 +37,9 @@ pub struct EqualTable {
     pub activity: TableActivity,
 }
 
-async fn is_available(sql: &Sql) -> Result<bool, Failure> {
-    Ok(schema::version(sql).await? >= Some(9))
-}
-
 /// The recent records, by the table's OID on the subscriber.
 pub async fn read_recent(sql: &Sql, stream: &str) -> Result<HashMap<Oid, EqualTable>, Failure> {
     let mut records = HashMap::new();
-    if !is_available(sql).await? {
-        return Ok(records);
-    }
     let select =
         format!("SELECT * FROM walbraid.equal_tables_writer WHERE stream = $1 AND {IS_RECENT}");
     for row in sql.query(&select, &[&stream]).await? {
@@ -72,9 +63,6 @@ pub async fn replace_records(
     compared: &[Oid],
     equal: &HashMap<Oid, EqualTable>,
 ) -> Result<(), Failure> {
-    if !is_available(sql).await? {
-        return Ok(());
-    }
     let delete = format!(
         "DELETE FROM walbraid.equal_tables_writer
          WHERE stream = $1 AND (relation = ANY ($2) OR NOT {IS_RECENT})"

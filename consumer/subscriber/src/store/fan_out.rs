@@ -13,8 +13,7 @@ use crate::store::streams::{self, Stream};
 
 /// The id under which this subscriber joined. `None` if its own setup created the slot.
 pub async fn subscriber_id(client: &Client, stream: &str) -> Result<Option<String>, Failure> {
-    // Schema 3 lacks the column.
-    let sql = "SELECT to_jsonb(s) ->> 'subscriber_id' FROM walbraid.streams s WHERE stream = $1";
+    let sql = "SELECT subscriber_id::text FROM walbraid.streams WHERE stream = $1";
     Ok(client
         .query_opt(sql, &[&stream])
         .await?

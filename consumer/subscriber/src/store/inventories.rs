@@ -17,8 +17,6 @@ use walbraid_schemas::inventory::{
     ColumnHistory, Inventory, InventoryScope, Member, OmittedRemovals, TableName,
 };
 
-use crate::store::schema;
-
 /// The baseline is rewritten once so many tables have changed, or a quarter of all.
 const CHANGED_TABLES_MAX: usize = 128;
 
@@ -27,9 +25,6 @@ const REWRITES_MAX: usize = 16;
 
 /// From this size on, a baseline takes megabytes.
 const LARGE_TABLES_MIN: usize = 2_000;
-
-/// The first version of the schema with the columns `changes` and `row_filters`.
-const CHANGES_VERSION: i32 = 6;
 
 /// Each table's row filter.
 type RowFilters = Vec<(TableName, String)>;
@@ -112,7 +107,6 @@ impl ToSql for BaselineParameter<'_> {
 
 impl Baseline {
     pub(crate) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
-        // An earlier version of the schema has only the column `baseline`.
         let select = "SELECT * FROM walbraid.inventories WHERE stream = $1";
         let Some(row) = client
             .query_typed_opt(select, &[(&stream, Type::TEXT)])
@@ -268,16 +262,14 @@ pub async fn row_filters(
     client: &Client,
     stream: &str,
 ) -> Result<Vec<(TableName, String)>, Failure> {
-    if schema::version(client).await? >= Some(CHANGES_VERSION) {
-        let select = "SELECT row_filters FROM walbraid.inventories
+    let select = "SELECT row_filters FROM walbraid.inventories
                       WHERE stream = $1 AND row_filters IS NOT NULL";
-        if let Some(row) = client
-            .query_typed_opt(select, &[(&stream, Type::TEXT)])
-            .await?
-            && let Some(filters) = parse(row.try_get(0)?, stream)
-        {
-            return Ok(filters);
-        }
+    if let Some(row) = client
+        .query_typed_opt(select, &[(&stream, Type::TEXT)])
+        .await?
+        && let Some(filters) = parse(row.try_get(0)?, stream)
+    {
+        return Ok(filters);
     }
     let baseline = Baseline::load(client, stream).await?;
     Ok(baseline.map_or_else(Vec::new, |one| one.list_row_filters()))

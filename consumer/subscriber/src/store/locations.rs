@@ -24,7 +24,7 @@ const VALUES: &str = "(here.server, here.started_at, here.database, here.databas
 
 /// A database on a server.
 #[derive(Clone, Debug)]
-pub struct DatabaseLocation {
+pub(crate) struct DatabaseLocation {
     /// The server's own address and port.
     pub server: String,
     pub database: String,
@@ -49,9 +49,7 @@ async fn update(client: &Client, stream: &str, returning: &str) -> Result<(), Fa
 
 /// Records the location of a new stream, inside the transaction that creates its lanes.
 pub(super) async fn record(client: &Client, stream: &str) -> Result<(), Failure> {
-    if schema::has_version_7(client).await? {
-        update(client, stream, "").await?;
-    }
+    update(client, stream, "").await?;
     Ok(())
 }
 
@@ -71,7 +69,7 @@ pub async fn find_other(
     client: &Client,
     stream: &str,
 ) -> Result<Option<DatabaseLocation>, Failure> {
-    if !schema::has_version_7(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(None);
     }
     let select = format!(

@@ -6,27 +6,23 @@ mod snapshot;
 
 use std::borrow::Cow;
 
+use tokio_postgres::Row;
 use tokio_postgres::types::{PgLsn, Type};
-use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
-pub use self::mark::{ClearCondition, Mark, NARROWED, REPAIR_HINT};
+pub(crate) use self::mark::{ClearCondition, NARROWED};
+pub use self::mark::{Mark, REPAIR_HINT};
 pub use self::snapshot::MarkSnapshot;
 use crate::database::encoding::{escaped, legible, unescaped};
-use crate::store::schema::{self, SchemaFeature};
-
-/// Whether the subscriber's schema is new enough to store marks.
-pub async fn is_available(client: &Client) -> Result<bool, Failure> {
-    Ok(schema::supports(client, SchemaFeature::OutOfSync).await?)
-}
+use crate::store::schema;
 
 /// The marks of a stream, ordered by table.
 pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure> {
-    match is_available(sql).await? {
+    match schema::is_installed(sql).await? {
         true => select(sql, stream).await,
         false => Ok(Vec::new()),
     }

@@ -7,8 +7,8 @@ use std::collections::HashSet;
 
 use tokio_postgres::types::{Oid, PgLsn};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
@@ -139,7 +139,7 @@ pub async fn list_changed_tables(session: &Session) -> Result<HashSet<i32>, Fail
 ///
 /// It writes the marks that `walbraid.mark_at_commit` writes for a lane. The handover clears
 /// those from before the snapshot, which is right only for an UPDATE that found no row.
-pub fn finish_unit_sql(
+pub(crate) fn finish_unit_sql(
     encoding: &str,
     stream: &str,
     (id, table): (i32, &TableName),

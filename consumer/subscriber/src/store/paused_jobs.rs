@@ -7,7 +7,7 @@ use crate::store::schema;
 
 /// The jobs' IDs on the publisher.
 pub async fn read(client: &Client, stream: &str) -> Result<Vec<i64>, Failure> {
-    if !schema::has_version_7(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(Vec::new());
     }
     let select =

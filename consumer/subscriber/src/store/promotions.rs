@@ -12,7 +12,7 @@ use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::store::lanes::reason::Reason;
-use crate::store::schema::{self, SchemaFeature, UPGRADE_HINT};
+use crate::store::schema;
 use crate::store::streams::StreamEnd;
 
 /// The first half of the lock that one promotion or switch holds ("walP"). The second is the
@@ -49,11 +49,6 @@ pub struct SealedPromotion {
 
 /// Fails unless this role can record a promotion.
 pub async fn require_rights(client: &Client) -> Result<(), Failure> {
-    if !schema::supports(client, SchemaFeature::TableSync).await? {
-        let message = "schema \"walbraid\" on the subscriber is too old for a promotion";
-        let stop = Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT);
-        return Err(Failure::Definite(stop));
-    }
     let Some(owner) = schema::find_other_owner(client).await? else {
         return Ok(());
     };
@@ -83,15 +78,9 @@ pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Before schema 6, only a subscriber that was promoted has the table.
-async fn has_table(client: &Client) -> Result<bool, Failure> {
-    let select = "SELECT WHERE to_regclass('walbraid.promotions') IS NOT NULL";
-    Ok(client.execute(select, &[]).await? > 0)
-}
-
 /// The stream's record, if its promotion is sealed.
 pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotion>, Failure> {
-    if !has_table(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(None);
     }
     let select = format!(
@@ -115,13 +104,11 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotio
 }
 
 /// Stores the target, if one is given, and returns the stored one. It must precede [`seal`].
-/// Upgrades the schema, because a promotion can be the first command of a new release.
 pub async fn keep_target(
     client: &Client,
     stream: &str,
     target: Option<ApplyLimit>,
 ) -> Result<Option<ApplyLimit>, Failure> {
-    schema::upgrade(client).await?;
     let upsert = format!(
         "INSERT INTO walbraid.promotions AS p (lane_id, target_lsn, target_time_us)
          VALUES ({LEADER}, $2, $3) ON CONFLICT (lane_id) DO UPDATE

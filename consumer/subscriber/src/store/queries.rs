@@ -13,7 +13,7 @@ use crate::database::fence::LOCK_CLASS;
 
 /// A lane's stored position. A field is `None` if nothing has been stored for it yet.
 #[derive(Clone, Copy, Debug)]
-pub struct StoredPosition {
+pub(crate) struct StoredPosition {
     /// The end LSN of the newest applied transaction.
     pub applied_lsn: Option<Lsn>,
     /// The number of the claim under which that transaction was written to the topic.
@@ -92,7 +92,7 @@ pub async fn has_pending_prepared(sql: &Client, stream: &str) -> Result<bool, Er
 }
 
 /// Whether no lane has stopped and each has a consumer, which holds the lane's advisory lock.
-pub async fn is_every_lane_consumed(sql: &Client, stream: &str) -> Result<bool, Error> {
+pub(crate) async fn is_every_lane_consumed(sql: &Client, stream: &str) -> Result<bool, Error> {
     let select = "
         SELECT bool_and(stop_kind IS NULL AND id::oid IN (
             SELECT objid FROM pg_locks JOIN pg_database d ON d.oid = database

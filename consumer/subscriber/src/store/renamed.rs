@@ -3,7 +3,7 @@
 //! The incarnation in the records identifies the stream, so the stored name only guards against a
 //! wrong configuration. Whether the new topic is complete is for the chain to show.
 
-use walbraid_reader::config::Config;
+use crate::config::ConsumerConfig;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::client::Clients;
 use walbraid_reader::log::fetch::Reader;
@@ -13,7 +13,7 @@ use crate::store::streams::Stream;
 
 /// Switches `stream` to the configured topic. Fails if that topic has no record of the stream.
 pub async fn follow(
-    config: &Config,
+    config: &ConsumerConfig,
     clients: &Clients,
     stream: &mut Stream,
 ) -> Result<(), Failure> {
@@ -50,7 +50,7 @@ pub async fn follow(
 }
 
 /// `setup` did not create the new topic, so `teardown` must not delete it.
-async fn store(config: &Config) -> Result<(), Failure> {
+async fn store(config: &ConsumerConfig) -> Result<(), Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     let update = "UPDATE walbraid.streams SET topic = $2, topic_made = false WHERE stream = $1";

@@ -23,7 +23,7 @@ pub use self::cleanup::{find_absent, follow_change, forget_absent};
 use self::kind::ReportKind;
 pub use self::subject::ReportSubject;
 use crate::database::encoding::legible;
-use crate::store::schema::{self, SchemaFeature};
+use crate::store::schema;
 
 /// The object's name is part of an index key, so it is cut to this many characters.
 const OBJECT_CHARS_MAX: usize = 500;
@@ -117,7 +117,7 @@ impl DdlReport {
         self.subject.as_ref()
     }
 
-    /// Adds the report, or replaces an earlier one. The schema must be of version 6 or later.
+    /// Adds the report, or replaces an earlier one.
     pub async fn store(&self, sql: &Sql, stream: &str) -> Result<(), Failure> {
         let insert = "
             INSERT INTO walbraid.ddl_reports_writer
@@ -224,11 +224,11 @@ impl DdlReport {
 
     /// Why the consumer cannot compare the schemas, if it has stored that.
     pub async fn read_drift_failure(sql: &Sql, stream: &str) -> Result<Option<String>, Failure> {
-        if !schema::supports(sql, SchemaFeature::Ddl).await? {
+        if !schema::is_installed(sql).await? {
             return Ok(None);
         }
         let select = "SELECT reason FROM walbraid.ddl_reports r
-                      WHERE stream = $1 AND coalesce(to_jsonb(r) ->> 'kind' = $2, command = $3)
+                      WHERE stream = $1 AND coalesce(kind = $2, command = $3)
                       ORDER BY reported_at DESC LIMIT 1";
         let kind = ReportKind::FailedComparison;
         let (name, command) = (kind.name(), kind.fixed_command());
@@ -266,7 +266,7 @@ pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Fai
 }
 
 async fn read_rows(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
-    if !schema::supports(sql, SchemaFeature::Ddl).await? {
+    if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
     select_rows(sql, stream, None).await
@@ -278,14 +278,12 @@ async fn select_rows(
     stream: &str,
     schemas: Option<&[String]>,
 ) -> Result<Vec<DdlReport>, Failure> {
-    // Version 5 of the schema lacks the last three columns.
     let view = schemas.map_or("", |_| "_writer");
     let select = format!(
         "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
-                j ->> 'kind', j ->> 'stale_version', j ->> 'subject'
-         FROM walbraid.ddl_reports{view} r, to_jsonb(r) j
-         WHERE stream = $1 AND (j -> 'subject' ->> 'schema' = ANY ($2) OR $2 IS NULL
-             OR j ->> 'subject' IS NULL)
+                kind, stale_version, subject::text
+         FROM walbraid.ddl_reports{view}
+         WHERE stream = $1 AND (subject ->> 'schema' = ANY ($2) OR $2 IS NULL OR subject IS NULL)
          ORDER BY commit_lsn, reported_at"
     );
     let storable = |name: &String| legible(sql.server_encoding(), name.clone());

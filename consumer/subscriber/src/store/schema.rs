@@ -4,43 +4,19 @@
 //! Released steps never change. Installing is idempotent and takes one transaction, under a lock
 //! that serializes concurrent setups. A schema of a newer version is refused.
 //!
-//! The consumer needs the newest version, and upgrades the schema when it starts. Commands that
-//! only read also accept older ones. A consumer of the previous release may keep running during an
-//! upgrade. It stops when it is restarted.
+//! All other code reads [`VERSION`] alone. A caller passes [`upgrade`] or [`is_installed`] first. A
+//! consumer of the previous release may keep running during an upgrade, until it is restarted.
 
+pub mod blockers;
 pub mod state_role;
 
-use tokio_postgres::{Client, Error};
+use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::error::{ErrorCode, Stop, StopKind};
 use walbraid_schemas::sql::quote;
 
 /// The version that this process installs and understands.
 pub const VERSION: i32 = 9;
-
-/// The oldest version that commands can read, without any [`SchemaFeature`].
-const OLDEST_USABLE: i32 = 3;
-
-/// A feature that needs a newer schema than [`OLDEST_USABLE`].
-#[derive(Clone, Copy, Debug)]
-pub enum SchemaFeature {
-    Conflicts,
-    Ddl,
-    Holds,
-    OutOfSync,
-    TableSync,
-    TrackingGaps,
-}
-
-impl SchemaFeature {
-    /// The first version that has the feature.
-    fn required_version(self) -> i32 {
-        match self {
-            Self::Conflicts | Self::Holds | Self::OutOfSync | Self::TableSync => 4,
-            Self::Ddl | Self::TrackingGaps => 5,
-        }
-    }
-}
 
 /// What makes each version, from the first on.
 pub const STEPS: [&str; VERSION as usize] = [
@@ -126,9 +102,12 @@ pub const STEPS: [&str; VERSION as usize] = [
     ),
     concat!(
         include_str!("schema/version_6/start.sql"),
+        include_str!("schema/version_9/deferred.sql"),
         include_str!("schema/version_9/ended_streams.sql"),
         include_str!("schema/version_9/equal_tables.sql"),
+        include_str!("schema/version_9/lanes.sql"),
         include_str!("schema/version_9/switches.sql"),
+        include_str!("schema/version_9/table_sync.sql"),
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_9/finish.sql"),
     ),
@@ -137,9 +116,12 @@ pub const STEPS: [&str; VERSION as usize] = [
 /// Lists the key columns of the tables in `$1` that tombstones cannot match.
 pub(crate) const UNMATCHED_KEYS: &str = include_str!("schema/version_5/unmatched_keys.sql");
 
-/// What to do if the schema is too old for a feature.
-pub const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
-    upgrade it. A consumer of an earlier release can keep running.";
+/// Takes the locks of an upgrade without queueing for long. The steps before version 6 do not.
+const LOCK_TABLES: &str = include_str!("schema/version_6/start.sql");
+
+/// What to do if the schema is outdated.
+pub(crate) const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
+    upgrade it.";
 
 /// Keeps two setups of one database apart ("walb", "inst").
 const INSTALL_LOCK: &str = "SELECT pg_catalog.pg_advisory_xact_lock(2002873442, 1768846196)";
@@ -175,12 +157,15 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
         }
         Some(VERSION) => return Ok(Installed::Found),
         Some(older @ 1..VERSION) => (older.unsigned_abs(), Installed::Upgraded),
-        Some(other) => return Err(Failure::Definite(unknown_version(other))),
+        Some(other) => return Err(Failure::Definite(describe_version(other))),
     };
     // The steps name built-in objects without their schema. If this database is also a publisher,
     // its DDL capture must not report their grants.
     let settings = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL walbraid.installs = on";
     client.batch_execute(settings).await?;
+    if installed == Installed::Upgraded {
+        client.batch_execute(LOCK_TABLES).await?;
+    }
     for step in STEPS.iter().skip(from as usize) {
         client.batch_execute(step).await?;
     }
@@ -195,55 +180,48 @@ pub(crate) async fn find_other_owner(client: &Client) -> Result<Option<String>, 
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
-/// The version that is installed; `None` when there is no walbraid schema.
-pub async fn version(client: &Client) -> Result<Option<i32>, Failure> {
-    Ok(read_version(client).await?)
-}
-
-/// Whether the installed schema is new enough for `feature`.
-pub async fn supports(client: &Client, feature: SchemaFeature) -> Result<bool, Error> {
-    Ok(read_version(client).await? >= Some(feature.required_version()))
-}
-
-/// Like [`supports`], for the features of version 7. The released enum cannot grow.
-pub(crate) async fn has_version_7(client: &Client) -> Result<bool, Error> {
-    Ok(read_version(client).await? >= Some(7))
-}
-
-async fn has_version_table(client: &Client) -> Result<bool, Error> {
+async fn has_version_table(client: &Client) -> Result<bool, Failure> {
     let exists = "SELECT pg_catalog.to_regclass('walbraid.version') IS NOT NULL";
-    client.query_typed_one(exists, &[]).await?.try_get(0)
+    Ok(client.query_typed_one(exists, &[]).await?.try_get(0)?)
 }
 
-/// A dump without data restores the schema without a version, which counts as no schema.
-async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
+/// The installed version. A dump without data restores the schema without a version, which counts
+/// as no schema.
+pub async fn version(client: &Client) -> Result<Option<i32>, Failure> {
     if !has_version_table(client).await? {
         return Ok(None);
     }
     let select = "SELECT pg_catalog.max(version) FROM walbraid.version";
-    client.query_typed_one(select, &[]).await?.try_get(0)
+    Ok(client.query_typed_one(select, &[]).await?.try_get(0)?)
 }
 
-/// Fails unless the installed schema can be read, and upgraded if it is older.
-pub async fn require(client: &Client) -> Result<(), Failure> {
+/// Whether the database has the schema. Fails if it has another version than [`VERSION`].
+pub async fn is_installed(client: &Client) -> Result<bool, Failure> {
     match version(client).await? {
-        Some(OLDEST_USABLE..=VERSION) => Ok(()),
-        Some(other) => Err(Failure::Definite(unknown_version(other))),
-        None => {
-            let message = "schema \"walbraid\" does not exist on the subscriber";
-            let stop = Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup.");
-            Err(Failure::Definite(stop))
-        }
+        Some(VERSION) => Ok(true),
+        Some(other) => Err(Failure::Definite(describe_version(other))),
+        None => Ok(false),
     }
+}
+
+/// Fails unless the database has the schema, in [`VERSION`].
+pub async fn require(client: &Client) -> Result<(), Failure> {
+    if is_installed(client).await? {
+        return Ok(());
+    }
+    let message = "schema \"walbraid\" does not exist on the subscriber";
+    let stop = Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup.");
+    Err(Failure::Definite(stop))
 }
 
 /// Brings an installed schema to [`VERSION`], for a caller that writes to it. Fails if the role may
-/// not. The commit does not wait for synchronous standbys.
+/// not, and temporarily while other sessions lock its tables. The commit does not wait for
+/// synchronous standbys.
 pub async fn upgrade(client: &Client) -> Result<(), Failure> {
-    if version(client).await? == Some(VERSION) {
-        return Ok(());
+    match require(client).await {
+        Err(Failure::Definite(stop)) if stop.code == Some(ErrorCode::OutdatedSchema) => {}
+        other => return other,
     }
-    require(client).await?;
     client.batch_execute("BEGIN").await?;
     match finish(client, install_in_transaction(client).await).await {
         Ok(Installed::Found) => Ok(()),
@@ -312,23 +290,24 @@ pub(crate) async fn finish<T>(client: &Client, outcome: Result<T, Failure>) -> R
     }
 }
 
-fn unknown_version(found: i32) -> Stop {
-    let message =
-        format!("schema \"walbraid\" on the subscriber has version {found}, not {VERSION}");
-    Stop::new(StopKind::NotSetUp, message).hint(match found < VERSION {
-        true => "Run walbraid setup, which upgrades it.",
-        false => "Use the walbraid version that created the schema, or a newer one.",
-    })
+fn describe_version(found: i32) -> Stop {
+    let message = format!("schema \"walbraid\" has version {found}, not {VERSION}");
+    let stop = Stop::new(StopKind::NotSetUp, message);
+    if found < VERSION {
+        stop.hint(UPGRADE_HINT).with_code(ErrorCode::OutdatedSchema)
+    } else {
+        stop.hint("Use the walbraid version that created the schema, or a newer one.")
+    }
 }
 
 /// The functions that setting up a stream calls.
-pub const SETUP_FUNCTIONS: &[&str] = &[
+pub(crate) const SETUP_FUNCTIONS: &[&str] = &[
     "pg_catalog.pg_replication_origin_create(text)",
     "pg_catalog.pg_replication_origin_oid(text)",
 ];
 
 /// The functions a consuming role must be allowed to call.
-pub const FUNCTIONS: &[&str] = &[
+pub(crate) const FUNCTIONS: &[&str] = &[
     "pg_catalog.pg_replication_origin_create(text)",
     "pg_catalog.pg_replication_origin_drop(text)",
     "pg_catalog.pg_replication_origin_oid(text)",
@@ -393,9 +372,9 @@ mod tests {
     #[test]
     fn who_finds_another_version_is_told_what_to_do() {
         let check = |found, hint: &str| {
-            assert_eq!(unknown_version(found).hint.as_deref(), Some(hint));
+            assert_eq!(describe_version(found).hint.as_deref(), Some(hint));
         };
-        check(VERSION - 1, "Run walbraid setup, which upgrades it.");
+        check(VERSION - 1, UPGRADE_HINT);
         check(
             VERSION + 1,
             "Use the walbraid version that created the schema, or a newer one.",

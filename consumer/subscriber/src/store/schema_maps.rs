@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::inventories::Baseline;
@@ -20,7 +20,7 @@ const SHARING_DETAIL: &str = "A target of \"subscriber.schemas\" belongs to one 
 
 /// A stream of the subscriber, ready or not, with its map.
 #[derive(Clone, Debug)]
-pub struct StoredSchemaMap {
+pub(crate) struct StoredSchemaMap {
     pub stream: String,
     pub map: SchemaMap,
     /// The schemas of its tables when it was announced.
@@ -70,7 +70,7 @@ pub fn describe_foreign_target(schema: &str, owner: &str) -> Stop {
         )
 }
 
-/// All streams. The database may lack schema `walbraid`, or have an older version of it.
+/// All streams. The database may lack schema `walbraid`.
 pub async fn list(client: &Client) -> Result<Vec<StoredSchemaMap>, Failure> {
     if may_read(client, "streams").await? != Some(true) {
         return Ok(Vec::new());
@@ -85,11 +85,7 @@ pub async fn list(client: &Client) -> Result<Vec<StoredSchemaMap>, Failure> {
 }
 
 fn parse_row(row: &Row) -> Result<StoredSchemaMap, Failure> {
-    // Schemas before version 6 lack these columns.
     let names = |column: &str| -> Result<Vec<String>, Error> {
-        if row.columns().iter().all(|one| one.name() != column) {
-            return Ok(Vec::new());
-        }
         let names: Option<Vec<String>> = row.try_get(column)?;
         Ok(names.unwrap_or_default())
     };

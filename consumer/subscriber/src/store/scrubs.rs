@@ -9,7 +9,6 @@ use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
-use crate::store::schema;
 
 /// A table that was not compared, or not completely.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,15 +55,7 @@ impl ScrubRecord {
     }
 }
 
-/// Whether the subscriber's schema is new enough to store comparisons.
-pub async fn is_available(sql: &Sql) -> Result<bool, Failure> {
-    Ok(schema::version(sql).await? >= Some(8))
-}
-
 pub async fn read(sql: &Sql, stream: &str) -> Result<ScrubRecord, Failure> {
-    if !is_available(sql).await? {
-        return Ok(ScrubRecord::default());
-    }
     let select = format!("SELECT {COLUMNS} FROM walbraid.scrubs WHERE stream = $1");
     let row = sql.query_opt(&select, &[&stream]).await?;
     Ok(row

@@ -16,9 +16,9 @@ use tokio_postgres::types::{Oid, PgLsn, Type};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::RECREATE_STREAM;
+use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::incarnation::Incarnation;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::sql::quote::literal;
 
 pub(super) use self::ends::may_read;
@@ -220,10 +220,10 @@ pub async fn find_if_installed(
     client: &Client,
     name: &str,
 ) -> Result<Option<(Stream, bool)>, Failure> {
-    match super::schema::version(client).await? {
-        Some(_) => find_any(client, name).await,
-        None => Ok(None),
+    if !super::schema::is_installed(client).await? {
+        return Ok(None);
     }
+    find_any(client, name).await
 }
 
 /// The stream of that name, and whether it is ready.

@@ -13,7 +13,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::store::promotions::{LOCK_CLASS, try_lock};
-use crate::store::{schema, streams};
+use crate::store::streams;
 
 /// The session of a killed command can keep the lock for a moment.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
@@ -26,7 +26,6 @@ const DURABLY: &str = "set_config('synchronous_commit', 'on', true)";
 const TIMELINE: &str = "CASE WHEN NOT pg_is_in_recovery()
     THEN ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int8 END";
 
-/// The conversion to JSON lets this run on a schema that lacks the columns.
 const READ: &str = "
 SELECT r.*, EXISTS (
     SELECT FROM pg_locks
@@ -34,12 +33,7 @@ SELECT r.*, EXISTS (
         AND classid = $2::int4::oid AND objid = hashtext($1)::oid
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
     ) AS is_running, (r.switch_timeline <> {timeline}) IS TRUE AS has_failed_over
-FROM walbraid.streams s, jsonb_to_record(to_jsonb(s)) AS r (
-    switch_attempt uuid, switch_phase text, switch_since timestamptz, switch_verifies boolean,
-    switch_reverse_file text, switch_accepted text[], switch_drained_lsn pg_lsn,
-    switch_reverse_start pg_lsn, switch_timeline int8, switch_config_file text,
-    switch_export_files text[], switch_has_commands boolean)
-WHERE s.stream = $1 AND r.switch_phase IS NOT NULL";
+FROM walbraid.streams r WHERE r.stream = $1 AND r.switch_phase IS NOT NULL";
 
 /// How far a switch has come.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -197,7 +191,6 @@ pub async fn begin(
     stream: &str,
     choices: &SwitchChoices,
 ) -> Result<SwitchAttempt, Failure> {
-    schema::upgrade(client).await?;
     streams::require(client, stream).await?;
     streams::refuse_ended(client, stream).await?;
     let attempt = SwitchAttempt {

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
-use super::schema::{self, SchemaFeature};
+use super::schema;
 
 /// Whether any stream leaves this database.
 pub const HAS_SLOT: &str = "EXISTS (
@@ -17,7 +17,7 @@ pub const HAS_SLOT: &str = "EXISTS (
 
 /// The other two-way streams into this database.
 pub async fn peer_streams(sql: &Sql, stream: &str) -> Result<Vec<String>, Failure> {
-    if !schema::supports(sql, SchemaFeature::Conflicts).await? {
+    if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
     let select = "SELECT stream FROM walbraid.tracking_writer
@@ -28,7 +28,7 @@ pub async fn peer_streams(sql: &Sql, stream: &str) -> Result<Vec<String>, Failur
 
 /// The slots through which this database's changes reach its two-way peers.
 pub async fn list_feedback_slots(sql: &Sql) -> Result<Vec<String>, Failure> {
-    if !schema::supports(sql, SchemaFeature::Conflicts).await? {
+    if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
     let select = "SELECT unnest(feedback_slots) AS slot FROM walbraid.tracking_writer";
@@ -38,7 +38,7 @@ pub async fn list_feedback_slots(sql: &Sql) -> Result<Vec<String>, Failure> {
 
 /// The streams that leave and enter this database at one moment.
 #[derive(Clone, Copy, Debug)]
-pub struct StreamTopology {
+pub(crate) struct StreamTopology {
     /// The server's time.
     pub time: SystemTime,
     /// Whether any stream leaves this database.

@@ -26,7 +26,7 @@ pub struct WatchRecord {
 }
 
 /// The foreign writes in a part of the WAL.
-pub struct ForeignWrites {
+pub(crate) struct ForeignWrites {
     pub end_lsn: PgLsn,
     /// `None` stands for a table that has been renamed or dropped since.
     pub relations: Vec<Option<Oid>>,
@@ -38,7 +38,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<WatchRecord>, 
             extract(epoch FROM clock_timestamp() - watch_checked_at)::float8 AS age
         FROM walbraid.streams WHERE stream = $1 AND watch_lsn IS NOT NULL
             AND (stream_end IN ('switching', 'switched', 'reversed')) IS NOT TRUE";
-    if !schema::has_version_7(client).await? {
+    if !schema::is_installed(client).await? {
         return Ok(None);
     }
     let Some(row) = client.query_opt(select, &[&stream]).await? else {
@@ -64,9 +64,7 @@ pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
     let update = "UPDATE walbraid.streams
         SET watch_lsn = pg_current_wal_flush_lsn(), watch_checked_at = now()
         WHERE stream = $1 AND watch_slot IS NOT NULL AND watch_lsn IS NULL";
-    if schema::has_version_7(client).await? {
-        client.execute(update, &[&stream]).await?;
-    }
+    client.execute(update, &[&stream]).await?;
     Ok(())
 }
 

@@ -1,9 +1,10 @@
 //! Folds of tables that need statements of their own.
 
 use prometheus_client::registry::Registry;
-use walbraid_reader::metrics::Metrics;
-use walbraid_reader::config::{ConflictType, Options, Pattern, Resolution, Rules};
+use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::{Change, Identity, OldKind, OldTuple, StopKind, Table, Value};
+use walbraid_subscriber::config::{ConflictType, Resolution, Rules};
+use walbraid_subscriber::metrics::Metrics;
 
 use super::{COLUMNS, history, remove};
 use crate::batches::{SINGLY, consume, differences, force_key_scan, singly};
@@ -294,11 +295,12 @@ async fn a_default_sees_the_batched_rows_of_a_table_with_conflict_rules() {
     bed.log.transaction(&tables, changes).await;
     let mut rules = Rules::default();
     rules.choose(ConflictType::UpdateMissing, Resolution::Skip);
-    let mut options = Options::default();
+    let mut config = bed.config();
+    let options = std::sync::Arc::make_mut(&mut config.replication);
     let pattern = Pattern::of_tables("public.ruled").unwrap();
     options.conflicts.tables.push((pattern, rules));
     let metrics = Metrics::new(&bed.name, &mut Registry::default());
-    let consumer = Consumer::start(bed.config(), options, metrics);
+    let consumer = Consumer::start(config, metrics);
     bed.drained().await;
     assert_eq!(bed.value("SELECT seen FROM tallied").await, "500");
     consumer.stop().await;

@@ -1,9 +1,9 @@
 //! No role gains a privilege through the `walbraid` schema, whether it is new or upgraded.
 
 use tokio_postgres::error::SqlState;
+use walbraid_schemas::error::finding::Statement;
 use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema::{self, STEPS};
-use walbraid_schemas::error::finding::Statement;
 
 use super::Place;
 

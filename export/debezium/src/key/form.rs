@@ -149,7 +149,7 @@ impl KeyForm {
     }
 
     /// Whether both give each key the same bytes, provided that one registry has both.
-    pub fn writes_like(&self, other: &Self) -> bool {
+    pub(crate) fn writes_like(&self, other: &Self) -> bool {
         let mut columns = self.columns.iter().zip(&other.columns);
         self.schema == other.schema
             && columns.all(|(own, other)| own.first_type == other.first_type)
@@ -164,7 +164,7 @@ impl KeyForm {
 
 /// The result of comparing a topic's forms with a table's key.
 #[derive(Debug, Default)]
-pub struct KeyComparison {
+pub(crate) struct KeyComparison {
     /// Whether some keys need a further form.
     pub needs_form: bool,
     /// Why existing rows may have other keys than in their earlier events.

@@ -19,9 +19,9 @@ use walbraid_schemas::table_sync::Id;
 
 use super::keys::{CopiedKeys, STALE_KEYS_MAX, StaleKeys, choose_partition};
 use super::topics::{SweepClients, retry_session};
-use crate::table_sync::due::DueCopy;
 use crate::listing::is_in_shared_topic;
 use crate::state::{CopyStart, RewindCause, SweepOutcome};
+use crate::table_sync::due::DueCopy;
 use crate::turns::TurnDeadline;
 use crate::writer::ExportWriter;
 

@@ -3,10 +3,10 @@
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, DefaultProducerContext, Producer};
-use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Identity, Incarnation, Table};
 use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::envelope::schema_copy;
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Identity, Incarnation, Table};
 
 use super::*;
 

@@ -350,7 +350,7 @@ impl Message<'_> {
 }
 
 /// The name in PostgreSQL's documentation of the message that starts with `tag`.
-pub fn kind_name(tag: u8) -> &'static str {
+pub(crate) fn kind_name(tag: u8) -> &'static str {
     match tag {
         b'B' => "Begin",
         b'C' => "Commit",

@@ -1,6 +1,8 @@
 //! Which messages make which events, and which are refused.
 
-use walbraid_decode::pgoutput::message::{ColumnBody, Framing, Message, Oids, Prepare, RelationBody};
+use walbraid_decode::pgoutput::message::{
+    ColumnBody, Framing, Message, Oids, Prepare, RelationBody,
+};
 use walbraid_decode::{Assembler, ChangeKind, Datum, Decoder, Event, Protocol, Streaming, Tuple};
 use walbraid_schemas::Lsn;
 

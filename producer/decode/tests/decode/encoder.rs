@@ -5,8 +5,8 @@ use proptest::prelude::*;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
 use walbraid_decode::pgoutput::message::{ColumnBody, Message, Oids, RelationBody};
 use walbraid_decode::{Datum, LinkPart, OldTuple, Tuple, Undecodable};
-use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Stop, envelope};
 use walbraid_schemas::avro::frame;
+use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Stop, envelope};
 
 use crate::golden::captures;
 use crate::stream::Stream;

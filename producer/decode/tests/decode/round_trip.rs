@@ -2,7 +2,9 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use walbraid_decode::pgoutput::message::{Abort, ColumnBody, Framing, Message, Oids, Prepare, RelationBody};
+use walbraid_decode::pgoutput::message::{
+    Abort, ColumnBody, Framing, Message, Oids, Prepare, RelationBody,
+};
 use walbraid_decode::{Datum, OldTuple, Tuple};
 use walbraid_schemas::Lsn;
 

@@ -1,6 +1,9 @@
 //! Against a second decoder: pg_walstream, over what servers sent and over what we build.
 
-use pg_walstream::{ColumnData, LogicalReplicationMessage as Other, TupleData, LogicalReplicationParser, StreamingReplicationMessage};
+use pg_walstream::{
+    ColumnData, LogicalReplicationMessage as Other, LogicalReplicationParser,
+    StreamingReplicationMessage, TupleData,
+};
 use walbraid_decode::pgoutput::message::{Abort, ColumnBody, Message, Oids, Prepare, RelationBody};
 use walbraid_decode::{Datum, Decoder, OldTuple, Tuple};
 use walbraid_schemas::Lsn;

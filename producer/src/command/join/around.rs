@@ -8,9 +8,9 @@ use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop};
 
 use super::find_lane_starts;
 use super::last_link::LaneStart;
-use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::reader::{Found, LaneReader};
+use walbraid_kafka::topic::TopicConfig;
 
 /// How many commits are kept on each side of the LSN. Old ones are of no use, because the epoch of
 /// their transaction IDs is unknown.
@@ -86,7 +86,11 @@ impl TwoPhaseIds {
 
 impl JoinPoint {
     /// Searches the lanes for an LSN that the slot has confirmed.
-    pub async fn find(kafka: &Kafka, incarnation: Incarnation, lsn: Lsn) -> Result<Self, Stop> {
+    pub async fn find(
+        kafka: &TopicConfig,
+        incarnation: Incarnation,
+        lsn: Lsn,
+    ) -> Result<Self, Stop> {
         let (_, lanes) = find_lane_starts(kafka, incarnation, Some(lsn)).await?;
         Ok(Self {
             incarnation,
@@ -111,7 +115,7 @@ impl JoinPoint {
     /// are in `pending`. This reads the whole topic after the LSN.
     pub async fn find_earlier_prepares(
         &self,
-        kafka: &Kafka,
+        kafka: &TopicConfig,
         pending: &[u32],
     ) -> Result<Vec<u32>, Stop> {
         let reader = LaneReader::new(kafka)?;

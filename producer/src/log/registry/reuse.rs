@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use walbraid_kafka::registry::RegistryClient;
-use walbraid_schemas::{Table, TableRef};
 use walbraid_schemas::avro::fingerprint;
+use walbraid_schemas::{Table, TableRef};
 
 use super::{ReusedSchema, SchemaRegistry, WATCH_INTERVAL};
 

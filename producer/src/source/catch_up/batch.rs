@@ -19,7 +19,7 @@ use super::file_limit;
 use super::plan::BatchGaps;
 use super::reservation::{CatchUpError, SlotReservation, finish_within};
 use super::rows::{peek_messages, take_message};
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::source::connect::{self, ServerInstance};
 use crate::source::decoding_memory::write_block_size;
 use crate::source::facts::PINNED_SETTINGS;
@@ -39,7 +39,7 @@ pub(crate) struct BatchRequest {
     pub options: ReplicationOptions,
     pub end_lsn: Lsn,
     /// The batch asks for blocks although the stream does not.
-    pub adds_streaming: bool,
+    pub(crate) adds_streaming: bool,
 }
 
 /// Why a batch has no more messages.
@@ -56,12 +56,12 @@ pub(crate) struct BatchSession {
     connection: Connection,
     is_streaming: bool,
     /// How long its last batch took until the first row.
-    pub decoding_time: Duration,
+    pub(crate) decoding_time: Duration,
 }
 
 impl BatchSession {
     pub(crate) async fn open(
-        config: &Config,
+        config: &ProducerConfig,
         server: ServerInstance,
         is_streaming: bool,
     ) -> Result<Self, CatchUpError> {

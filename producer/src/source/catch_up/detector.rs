@@ -37,9 +37,9 @@ pub(crate) struct BacklogDetector {
     transaction: Option<HeldTransaction>,
     held: VecDeque<ReplicationMessage>,
     /// The slot is known to be far behind, so one transaction is enough of a sample.
-    pub starts_behind: bool,
+    pub(crate) starts_behind: bool,
     /// No message may be passed on until this has been taken.
-    pub proposal: Option<BacklogEstimate>,
+    pub(crate) proposal: Option<BacklogEstimate>,
 }
 
 impl BacklogDetector {

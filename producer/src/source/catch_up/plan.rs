@@ -81,11 +81,11 @@ pub(crate) struct BacklogEstimate {
     /// The LSN of the first unsent change.
     pub start_lsn: Lsn,
     /// A batch is useless unless it ends after this LSN.
-    pub needed_lsn: Lsn,
+    pub(crate) needed_lsn: Lsn,
     /// 0 if it is not known.
-    pub wal_per_message: u64,
+    pub(crate) wal_per_message: u64,
     /// The preferred size of the next batch; 0 if there is no preference.
-    pub batch_bytes: u64,
+    pub(crate) batch_bytes: u64,
 }
 
 impl BacklogEstimate {

@@ -85,9 +85,9 @@ pub(crate) struct SlotReservation {
     sql: Sql,
     slot: String,
     idle_limit: Duration,
-    pub may_log_snapshot: bool,
+    pub(crate) may_log_snapshot: bool,
     /// Whether transactions can have an origin, which their blocks do not always name.
-    pub has_origins: bool,
+    pub(crate) has_origins: bool,
 }
 
 impl SlotReservation {

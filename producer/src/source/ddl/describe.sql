@@ -99,8 +99,7 @@ BEGIN
             AS w (top oid, class oid, id oid, sub integer, reason text))
     SELECT w.top, jsonb_agg(jsonb_build_object(
         'reason', w.reason, 'schema', o_schema, 'name', o_name,
-        -- With the prefix, a consumer of 0.2.0 skips these instead of creating them twice.
-        'kind', CASE WHEN o_kind IN ('policy', 'statistics') THEN 'optional ' ELSE '' END || o_kind,
+        'kind', o_kind,
         'address', jsonb_build_array(o_class::int8, o_id::int8, o_sub),
         'parent', CASE WHEN o_parent_class IS NOT NULL THEN
             jsonb_build_array(o_parent_class::int8, o_parent_id::int8, o_parent_sub) END,

@@ -18,11 +18,11 @@ const GENERATED_COLUMNS: i32 = 16;
 pub(crate) struct TableSelection {
     pub oid: u32,
     /// The publications whose row filters are combined with OR. Empty if all rows are published.
-    pub filtered_by: Vec<u32>,
+    pub(crate) filtered_by: Vec<u32>,
     /// The attribute numbers of the column list.
     pub columns: Option<Vec<i16>>,
     /// Whether stored generated columns are published without a column list.
-    pub has_generated: bool,
+    pub(crate) has_generated: bool,
 }
 
 /// Reads the selections in the session's open transaction.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Row, Statement};
-use walbraid_schemas::sql::quote;
 use walbraid_schemas::envelope::sequences::SequenceValue;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::{Error, Sql};
 
 use super::scope::{PublishedSequence, published_sequences};

@@ -7,10 +7,10 @@
 
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error, Row};
-use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
-use walbraid_schemas::inventory::PUBLICATION_TABLES;
-use walbraid_schemas::sql::quote;
 use walbraid_schemas::envelope::sequences::{SEQUENCE_USES, SequenceName};
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
+use walbraid_schemas::sql::extensions::SCHEDULER_RELATIONS;
+use walbraid_schemas::sql::quote;
 use walbraid_wire::fetch_listing;
 
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON. A standby cannot read unlogged

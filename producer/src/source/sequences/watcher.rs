@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::Lsn;
+use walbraid_schemas::envelope::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::sql::quote;
 use walbraid_wire::Error;
 

@@ -5,8 +5,8 @@
 
 use tokio_postgres::types::Type;
 use walbraid_schemas::error::finding::{CheckId, Finding};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, Sql};
 
 use super::replay::MAY_LOG_SNAPSHOT;

@@ -17,7 +17,7 @@ use walbraid_wire::replication::ReplicationMessage;
 
 use super::ReplicationLoop;
 use crate::claim::steps::PlacedClaim;
-use crate::config::Config;
+use crate::config::ProducerConfig;
 use crate::error::ProducerFailure;
 use crate::log::earlier_copies::{self, SchemaTexts};
 use crate::log::earlier_ids::EarlierIdReader;
@@ -44,12 +44,12 @@ pub(crate) struct SchemaState {
 
 impl SchemaState {
     pub(crate) fn start(
-        config: &Config,
+        config: &ProducerConfig,
         placed: &PlacedClaim,
         earlier_ids: Option<EarlierIdReader>,
     ) -> Self {
         let mut inherited = JoinSet::new();
-        if config.registry.urls.is_empty() {
+        if config.kafka.registry.urls.is_empty() {
             let kafka = config.kafka.clone();
             let incarnation = placed.writer_config.identity.incarnation;
             let ends = placed.lanes.iter().map(|lane| lane.last_offset).collect();

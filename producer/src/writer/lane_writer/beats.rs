@@ -6,9 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use walbraid_schemas::inventory::{self, Inventory, InventoryDelta};
 use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::envelope::sequences::{self, SequenceBatch};
+use walbraid_schemas::inventory::{self, Inventory, InventoryDelta};
 use walbraid_schemas::{Body, Heartbeat, Lsn};
 
 use super::ClaimedLanes;

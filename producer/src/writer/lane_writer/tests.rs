@@ -11,19 +11,20 @@ use walbraid_tests::login::Refusing;
 use walbraid_tests::wait::PATIENCE;
 
 use super::*;
-use crate::config::{Kafka, Limits};
 use crate::log::properties;
 use crate::log::record::StreamIdentity;
 use crate::source::feedback::FeedbackSender;
+use walbraid_kafka::topic::TopicConfig;
 
-fn kafka(properties: BTreeMap<String, String>) -> Kafka {
-    Kafka {
+fn kafka(properties: BTreeMap<String, String>) -> TopicConfig {
+    TopicConfig {
         properties,
         topic: "t".to_owned(),
         lane: 0,
         partitions: 1,
         replication_factor: 1,
         retention_ms: -1,
+        ..Default::default()
     }
 }
 
@@ -33,7 +34,8 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
     cluster.create_topic("t", 1, 1).unwrap();
     let servers = ("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
     let kafka = kafka(BTreeMap::from([servers]));
-    let client = properties::producer(&kafka, &Limits::default(), 100_000).unwrap();
+    let client =
+        properties::producer(&kafka, &crate::config::sample::build_limits(), 100_000).unwrap();
     let mut before = KafkaWriter::new(&client, "t", 0).unwrap();
     let record = OutgoingRecord {
         lane: 0,
@@ -52,8 +54,9 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
 }
 
 /// A lane whose client takes one record at a time.
-fn lane(kafka: &Kafka) -> ClaimedLanes {
-    let mut client = properties::producer(kafka, &Limits::default(), 100_000).unwrap();
+fn lane(kafka: &TopicConfig) -> ClaimedLanes {
+    let mut client =
+        properties::producer(kafka, &crate::config::sample::build_limits(), 100_000).unwrap();
     client.set("queue.buffering.max.messages", "1");
     let identity = StreamIdentity {
         incarnation: Incarnation([0; 16]),

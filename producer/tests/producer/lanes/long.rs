@@ -1,6 +1,5 @@
 //! Restarts with other rules or more lanes, after crashes that leave the lanes uneven.
 
-use walbraid_producer::log::reader;
 use walbraid_producer::claim::slot_position;
 use walbraid_schemas::{Body, LinkKind};
 use walbraid_tests::wait::{PATIENCE, until};
@@ -66,7 +65,7 @@ async fn uneven_lanes_are_completed_with_the_old_publications_and_key() {
     stream.rewrite(&records).await;
 
     stream.place.config.publisher.publications = vec!["b".into()];
-    stream.options.routing.as_mut().unwrap().key = "other".into();
+    stream.place.config.routing.key = "other".into();
     let producer = stream.run().await;
     until_claims(&producer, 2).await;
     stream.append(&in_flight).await;
@@ -117,7 +116,8 @@ async fn prepared_transactions_keep_their_lane_when_a_stream_grows_to_64() {
     stream.place.config.kafka.partitions = 1;
     let producer = stream.run().await;
     assert_eq!(producer.metric("lanes"), 64);
-    let ends = reader::inspect_all(&stream.place.config.kafka, PATIENCE).await;
+    let ends =
+        walbraid_producer::log::survey::inspect_all(&stream.place.config.kafka, PATIENCE).await;
     assert_eq!(ends.unwrap().len(), 64);
     producer.end().await.unwrap();
 }

@@ -8,13 +8,11 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::OwnedMessage;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
-use walbraid_producer::config::Routing;
-use walbraid_producer::Options;
 use walbraid_producer::log::topic;
+use walbraid_schemas::avro::frame;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Part, envelope};
-use walbraid_schemas::avro::frame;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -22,7 +20,6 @@ use crate::place::{self, Place, Running, wal};
 
 pub(super) struct Stream {
     pub(super) place: Place,
-    pub(super) options: Options,
 }
 
 /// The last part of an accepted link. A version 1 record has the default `info`.
@@ -45,16 +42,15 @@ impl Stream {
         config.kafka.partitions = lanes;
         config.publisher.two_phase = two_phase;
         config.limits.record_bytes_max = Some(16_384);
-        let mut options = Options::default();
-        options.routing.insert(Routing::default()).key = "tenant".into();
-        let start = place::set_up_with(&config, &options).await;
+        config.routing.key = "tenant".into();
+        let start = place::set_up(&config).await;
         let place = Place { bed, config, start };
-        Self { place, options }
+        Self { place }
     }
 
     /// Starts a producer and waits until it writes the configured number of lanes.
     pub(super) async fn run(&self) -> Running {
-        let producer = Running::start(self.place.config.clone(), self.options.clone());
+        let producer = Running::start(self.place.config.clone());
         self.until_grown(&producer).await;
         producer
     }
@@ -101,7 +97,9 @@ impl Stream {
     pub(super) async fn rewrite(&self, records: &[Vec<OwnedMessage>]) {
         let kafka = &self.place.config.kafka;
         topic::drop(kafka).await.unwrap();
-        topic::create(kafka).await.unwrap();
+        topic::create(kafka, &self.place.config.limits)
+            .await
+            .unwrap();
         self.append(&records.concat()).await;
     }
 

@@ -4,7 +4,9 @@
 //! accept version 2 as compatible; null is never valid.
 
 use super::{Cause, Dependency, KeyKind, LANES_MAX, LaneInfo, Layout, Rules, TrackedKey};
-use crate::avro::datum::{DatumReader, DecodeError, write_array, write_longs, write_optional, write_string};
+use crate::avro::datum::{
+    DatumReader, DecodeError, write_array, write_longs, write_optional, write_string,
+};
 
 /// In the order of the Avro enum.
 const KEY_KINDS: &[KeyKind] = &[

@@ -1,7 +1,7 @@
 //! Imports between the folders of a crate go one way: from a higher layer to a lower one.
 //!
-//! Folders in one layer do not import each other. Nothing imports `compat` or a re-export of the
-//! crate root, since those would hide where an item lives.
+//! Folders in one layer do not import each other. Nothing imports a re-export of the crate root,
+//! since that would hide where an item lives.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,8 @@ use crate::text::{check, require_paths, rust};
 const LAYERS: &[(&str, &str)] = &[
     (
         "schemas/src",
-        "backoff extensions fingerprint frame incarnation lsn mark_cause metric_set pattern \
-         quote recent registry sequences snapshot_settings sql_names varint < datum names \
-         notice < finding lanes login stop_text table < envelope schema_map value < chain \
-         change_lsns headers inventory schema_copy text < ddl merge row snapshot < fragments",
+        "avro incarnation lsn process sql < error table < row text < envelope schema_map \
+         < chain inventory < ddl table_sync",
     ),
     (
         "catalog/src",
@@ -29,7 +27,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "kafka/src",
-        "error http < auth < client registry < topic < snapshot",
+        "error http < auth < client registry < topic < table_sync",
     ),
     (
         "producer/decode/src",
@@ -37,18 +35,18 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "producer/src",
-        "hints < config finding < metrics < error < retry < source < log < claim writer < stream \
-         < snapshot < admin pipeline",
+        "hints < config < metrics < error < retry < source < log < claim writer < stream \
+         < table_sync < command pipeline",
     ),
     (
         "consumer/apply/src",
         "text resolution < table < sql keyplan < mapping < transaction \
          < change dependency schedule < protocol < old_values worker < engine",
     ),
-    ("consumer/reader/src", "config error < metrics < log"),
+    ("consumer/reader/src", "error < log"),
     (
         "consumer/subscriber/src",
-        "database < store < out_of_sync hold diagnostics prepared sequences < conflicts \
+        "config metrics < database < store < marks hold diagnostics prepared sequences < conflicts \
          < inspect",
     ),
     (
@@ -65,8 +63,8 @@ const LAYERS: &[(&str, &str)] = &[
         "export/src",
         "clock config metrics read_back record_hash turns < exposure letter_case state topics \
          < context listing prepared producer < registry_watch state_topic table_topics \
-         < encoders handover < routing < event_output < writer < links < copies < replay \
-         < session < takeover < admin pipeline",
+         < encoders handover < routing < event_output < writer < links < table_sync < replay \
+         < session < takeover < command pipeline",
     ),
     (
         "admin/src",
@@ -75,7 +73,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("admin/src/operator", "shell signals < options"),
     (
         "admin/src/servers",
-        "session < published write_gate < copies script startup subscriber \
+        "session < published write_gate < script startup subscriber table_sync \
          < extensions stream_slot write_watch < publisher",
     ),
     (
@@ -90,6 +88,12 @@ const LAYERS: &[(&str, &str)] = &[
         "admin/src/command",
         "check doctor init setup status teardown verify wait < clean_up < cutover schema \
          < promote resync",
+    ),
+    (
+        "admin/src/command/verify",
+        "conversion sample < plan < side < snapshot < standby < align < compare directions tolerance \
+         < outcome recheck row_writer < accounting earlier in_flight record repair verdict \
+         < planner < scrub",
     ),
     ("cli/src", "args < report < command < demo"),
     (
@@ -168,7 +172,7 @@ fn violations((parent, layers): (&str, &str), file: &str, source: &str) -> Vec<S
     let module = file.split_once("src/").unwrap().1.trim_end_matches(".rs");
     let module: Vec<&str> = module.split('/').filter(|name| *name != "mod").collect();
     let own = module[depth];
-    if ["lib", "main", "compat"].contains(&own) || module.contains(&"tests") {
+    if ["lib", "main"].contains(&own) || module.contains(&"tests") {
         return Vec::new();
     }
     let Some(own_rank) = ranks.get(own) else {

@@ -20,8 +20,7 @@ pub(super) async fn check_levels(
     export: &ExportConfig,
     tables: &[TableName],
 ) -> Result<Vec<Finding>, Stop> {
-    let (source, options) = (&export.source, &export.source_options.registry);
-    let registry = RegistryClient::new(&source.registry, options, &source.kafka.topic)?;
+    let registry = RegistryClient::new(&export.kafka.registry, &export.kafka.topic)?;
     let mut subjects = Vec::new();
     for table in tables.iter().filter(|table| !export.is_outbox(table)) {
         let topic = topic_name(&export.events, &table.schema, &table.name);

@@ -8,9 +8,9 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::check::unchecked;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session;
+use crate::servers::table_sync::copy_targets::list;
 use crate::text::count_of;
 
 const SUBJECT: &str = "export: whole rows";

@@ -10,9 +10,9 @@ use walbraid_schemas::error::finding::Finding;
 
 use super::APPLICATION;
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::published::locate_tables;
 use crate::servers::session;
+use crate::servers::table_sync::copy_targets;
 use crate::stream::export::list_tables;
 use crate::text::warnings::unchecked;
 
@@ -64,7 +64,7 @@ fn measure_capacity(topic: &Topic) -> Option<u64> {
 async fn measure_tables(config: &Config) -> Result<u64, Stop> {
     let publisher = session::publisher(config, APPLICATION).await?;
     let mut tables = Vec::new();
-    if config.sides.subscriber && config.consumer_options.snapshot.initial {
+    if config.sides.subscriber && config.consumer.replication.snapshot.initial {
         let replicated = copy_targets::replicated(config, &publisher).await?;
         tables.extend(locate_tables(config, &replicated).into_publisher_names());
     }

@@ -10,8 +10,8 @@ use walbraid_schemas::sql::quote::identifier;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 /// From this version, a generated column of a replica identity must be published.
 const STRICT_MAJOR: u32 = 18;

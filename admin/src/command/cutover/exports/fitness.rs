@@ -16,13 +16,13 @@ use crate::command::cutover::{APPLICATION, CutoverProcedure};
 use crate::command::init::{files, grants, script};
 use crate::config::Config;
 use crate::operator::options::SqlServer;
-use crate::servers::table_sync::copy_targets::{list, require_readable};
 use crate::servers::publisher::capture::{self, CaptureDefect};
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::same_database;
 use crate::servers::stream_slot;
 use crate::servers::subscriber::fan_out;
+use crate::servers::table_sync::copy_targets::{list, require_readable};
 use crate::stream::export::{describe_end, require_export, require_state, roster_id};
 use crate::stream::recovery::emptying::advise_reuse;
 use crate::text::append_sentence;
@@ -136,7 +136,7 @@ impl ExportMove {
     async fn require_current(&self, cutover: &CutoverProcedure<'_>) -> Result<(), Stop> {
         let old = &cutover.publisher;
         let mut replicated = read_forms(cutover.config, old).await?;
-        let options = &cutover.config.consumer_options;
+        let options = &cutover.config.consumer.replication;
         replicated.retain(|one| !options.excludes(&one.table.schema, &one.table.name));
         let roots = BTreeSet::from_iter(replicated.iter().map(|one| one.root));
         let mut staying = read_exported(&self.former, old).await?;

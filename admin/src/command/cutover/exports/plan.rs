@@ -11,7 +11,7 @@ use crate::command::cutover::successor_file::{SuccessorFile, locate_config, spel
 use crate::command::init::request::SqlRequest;
 use crate::config::{self, Config};
 use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind};
-use crate::text::shell_word;
+use walbraid_schemas::process::shell::shell_word;
 
 /// An export of the old server, and the stream without a subscriber in which it continues.
 pub(in crate::command::cutover) struct ExportMove {

@@ -10,7 +10,6 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::command::init::request::SqlRequest;
 use crate::command::init::{publication, reverse};
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::extensions::access::CALLABLE_DEFINER;
 use crate::servers::publisher::capture::CaptureDefect;
 use crate::servers::publisher::identity_changes::SCHEMA_CHANGES;
@@ -18,6 +17,7 @@ use crate::servers::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
 use crate::servers::publisher::{capture, keyless};
 use crate::servers::script::locks;
 use crate::servers::session::{OrStop, Session};
+use crate::servers::table_sync::copy_targets::{self, list};
 
 pub(in crate::command::cutover) const ASK_ADMINISTRATOR: &str = "Have each server's \
     administrator run the output of `walbraid init --goal migration --print-sql SERVER`, for the \

@@ -30,10 +30,10 @@ use crate::operator::Operator;
 use crate::operator::options::TeardownArgs;
 use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind};
 use crate::schema::writers;
-use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::publisher::scope::PublishedScope;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::{self, SetUp, tables};
+use crate::servers::table_sync::copy_targets::{self, list};
 use crate::servers::{stream_slot, write_watch};
 use crate::stream::export::{read_seal, read_status};
 use crate::stream::recovery::emptying::advise_reuse;
@@ -60,7 +60,7 @@ impl ReverseStream {
             return Ok(None);
         };
         let refuse = |message: &str, hint: &str| Stop::new(StopKind::Usage, message).hint(hint);
-        if forward.consumer_options.may_be_two_way() {
+        if forward.consumer.replication.may_be_two_way() {
             return Err(refuse(
                 "a two-way stream cannot be reversed",
                 "Omit --reverse.",
@@ -148,7 +148,7 @@ impl ReverseStream {
             .publish(forward, old, &new)
             .await?;
         findings.extend(tables::look(config, &new).await?);
-        if config.consumer_options.replicates_ddl {
+        if config.consumer.replication.replicates_ddl {
             let missing = MissingDdlPrivileges::read(config, Some(&new), old).await?;
             findings.extend(missing.grants);
             findings.extend(merge_unowned(&missing.ownership));

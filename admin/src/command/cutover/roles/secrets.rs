@@ -9,8 +9,8 @@ use walbraid_schemas::sql::quote::identifier;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::{OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
 
 const DIGESTS: &str = "SELECT rolname::text, sha256(convert_to(rolpassword, 'UTF8')) AS digest
     FROM pg_authid WHERE rolname = ANY ($1::text[])";

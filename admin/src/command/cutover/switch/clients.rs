@@ -9,8 +9,8 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 
 use crate::operator::Operator;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::write_gate::OTHER_SESSIONS;
 use crate::text::{count_of, printable};
 

@@ -9,8 +9,8 @@ use futures_util::future::{join, try_join4};
 use tokio::time::{Instant, sleep_until, timeout};
 use walbraid_consumer::pipeline::sole::SoleConsumer;
 use walbraid_producer::inspect;
-use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::store::streams::StreamEnd;
 use walbraid_subscriber::store::switches::SwitchPhase::{Abandoning, Decided, Pausing};
 use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchPhase};
@@ -104,7 +104,7 @@ impl<'a> SubscriberOpening<'a> {
     async fn open_consumer(&self) -> Result<SoleConsumer, Stop> {
         let config = self.config;
         let metrics = Metrics::new(&config.stream, &mut Default::default());
-        SoleConsumer::open(&config.consumer, &config.consumer_options, metrics).await
+        SoleConsumer::open(&config.consumer, metrics).await
     }
 
     /// The reverse stream's start lies after the last applied change, and before the first of the

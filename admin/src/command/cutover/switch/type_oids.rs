@@ -7,8 +7,8 @@ use tokio_postgres::types::Oid;
 use walbraid_schemas::Stop;
 
 use crate::operator::Operator;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 
 /// The application's types, apart from arrays, tables' row types and the internal types of indexes.
 const TYPES: &str = "

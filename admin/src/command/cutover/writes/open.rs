@@ -104,7 +104,7 @@ impl WriterWatch {
     ) -> Result<Self, Stop> {
         // Every captured command writes to the capture's shadow, whichever schema it changes.
         let shadow = (CAPTURE_SCHEMA, "shadow", true);
-        let shadow = config.producer_options.replicates_ddl.then_some(shadow);
+        let shadow = config.producer.replicates_ddl.then_some(shadow);
         let tables = tables.iter().map(|one| {
             let table = one.publisher_name().publisher_names();
             (table.schema.as_str(), table.name.as_str(), one.is_filtered)

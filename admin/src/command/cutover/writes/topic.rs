@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::avro::names::OWN_SCHEMA;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind};
 use walbraid_subscriber::database::extensions::list_scheduler_tables;
 
 use crate::config::Config;
@@ -74,10 +74,9 @@ impl TopicWatch {
         subscriber: &Session,
         start: Start,
     ) -> Result<Self, Stop> {
-        let (consumer, options) = (&config.consumer, &config.consumer_options);
-        let reader = Box::pin(TransactionReader::open(consumer, options, start, true)).await?;
+        let reader = Box::pin(TransactionReader::open(&config.consumer.kafka, start, true)).await?;
         let reader = reader.ok_or_else(|| {
-            let message = format!("topic \"{}\" has no records", consumer.kafka.topic);
+            let message = format!("topic \"{}\" has no records", config.consumer.kafka.topic);
             Stop::new(StopKind::PipelineStopped, message).hint("Start the producer.")
         })?;
         let scheduler_tables = list_scheduler_tables(subscriber)
@@ -158,7 +157,7 @@ impl TopicWatch {
     }
 
     fn list_replicated(&self, config: &Config, piece: &Piece) -> Vec<TableName> {
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         (piece.tables.iter())
             .map(|one| TableName::new(one.schema.as_str(), one.name.as_str()))
             .map(|name| OnPublisher::new(name).rename(config.schema_map()))
@@ -171,8 +170,7 @@ impl TopicWatch {
     /// of the watch, so another reader looks for it.
     async fn is_harmless_prepare(&self, config: &Config, end_lsn: Lsn) -> Result<bool, Stop> {
         let start = Start::After(Lsn(end_lsn.0.saturating_sub(1)));
-        let opened =
-            TransactionReader::open(&config.consumer, &config.consumer_options, start, true);
+        let opened = TransactionReader::open(&config.consumer.kafka, start, true);
         let Some(reader) = opened.await? else {
             return Ok(false);
         };

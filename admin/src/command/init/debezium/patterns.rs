@@ -4,15 +4,15 @@
 //! dots. A pattern has one part for each name. So an expression gives one pattern for each way in
 //! which it can match the dots. Names are assumed to have no dots of their own.
 
-use std::iter::Peekable;
-use std::str::Chars;
+use regex_syntax::ast::parse::ParserBuilder;
+use regex_syntax::ast::{Ast, ClassSet, ClassSetItem, GroupKind, Repetition, RepetitionKind};
 
 pub(super) const INEXACT: &str = "no wildcard pattern matches exactly the same names";
 
 /// Limits on the work for one expression.
 const EXPRESSION_BYTES_MAX: usize = 4_096;
 const ALTERNATIVES_MAX: usize = 512;
-const GROUP_DEPTH_MAX: usize = 8;
+const NESTING_MAX: u32 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum RegexToken {
@@ -123,70 +123,60 @@ fn parse_expression(expression: &str) -> Option<Alternatives> {
         .strip_suffix('$')
         .filter(|rest| !rest.ends_with('\\'))
         .unwrap_or(text);
-    let mut letters = text.chars().peekable();
-    parse_group(&mut letters, 0).filter(|_| letters.next().is_none())
+    let mut parser = ParserBuilder::new().nest_limit(NESTING_MAX).build();
+    expand_tree(&parser.parse(text).ok()?)
 }
 
-/// Reads alternatives up to a closing parenthesis or the end.
-fn parse_group(letters: &mut Peekable<Chars<'_>>, depth: usize) -> Option<Alternatives> {
-    let mut finished = Alternatives::new();
-    let mut open = vec![Vec::new()];
-    while let Some(letter) = letters.next_if(|letter| *letter != ')') {
-        if letter == '|' {
-            finished.append(&mut open);
-            open.push(Vec::new());
-            continue;
+/// `None` for anything that wildcards cannot express.
+fn expand_tree(tree: &Ast) -> Option<Alternatives> {
+    let token = match tree {
+        Ast::Empty(_) => return Some(vec![Vec::new()]),
+        Ast::Group(group) => match &group.kind {
+            GroupKind::NonCapturing(flags) if !flags.items.is_empty() => return None,
+            _ => return expand_tree(&group.ast),
+        },
+        Ast::Alternation(choice) => {
+            return choice.asts.iter().try_fold(Vec::new(), |mut all, branch| {
+                all.extend(expand_tree(branch)?);
+                (all.len() <= ALTERNATIVES_MAX).then_some(all)
+            });
         }
-        let atom = parse_atom(letter, letters, depth)?;
-        let ends = repeat_atom(atom, letters)?;
-        if finished.len() + open.len() * ends.len() > ALTERNATIVES_MAX {
-            return None;
+        Ast::Concat(sequence) => {
+            return sequence.asts.iter().try_fold(vec![Vec::new()], append_tree);
         }
-        let extend = |start: &Vec<RegexToken>| {
-            Vec::from_iter(ends.iter().map(|end| [&start[..], end].concat()))
-        };
-        open = open.iter().flat_map(extend).collect();
-    }
-    finished.append(&mut open);
-    Some(finished)
-}
-
-fn parse_atom(
-    first: char,
-    letters: &mut Peekable<Chars<'_>>,
-    depth: usize,
-) -> Option<Alternatives> {
-    let token = match first {
-        '(' if depth < GROUP_DEPTH_MAX => {
-            if letters.next_if_eq(&'?').is_some() {
-                letters.next_if_eq(&':')?;
+        Ast::Repetition(repetition) => return expand_repetition(repetition),
+        Ast::Dot(_) => RegexToken::One { matches_dot: true },
+        Ast::Literal(letter) if letter.c.is_alphanumeric() || "._-$ /:@#".contains(letter.c) => {
+            RegexToken::Literal(letter.c)
+        }
+        Ast::ClassBracketed(class) => match &class.kind {
+            ClassSet::Item(ClassSetItem::Literal(letter)) if letter.c == '.' && class.negated => {
+                RegexToken::One { matches_dot: false }
             }
-            return parse_group(letters, depth + 1).filter(|_| letters.next().is_some());
-        }
-        '[' => {
-            let class =
-                String::from_iter(std::iter::from_fn(|| letters.next_if(|one| *one != ']')));
-            letters.next()?;
-            match class.as_str() {
-                "." | "\\." => RegexToken::Literal('.'),
-                "^." | "^\\." => RegexToken::One { matches_dot: false },
-                _ => return None,
+            ClassSet::Item(ClassSetItem::Literal(letter)) if letter.c == '.' => {
+                RegexToken::Literal('.')
             }
-        }
-        '.' => RegexToken::One { matches_dot: true },
-        '\\' => RegexToken::Literal(letters.next_if(|letter| "._-$ /:".contains(*letter))?),
-        _ if first.is_alphanumeric() || "_- /:@#".contains(first) => RegexToken::Literal(first),
+            _ => return None,
+        },
         _ => return None,
     };
     Some(vec![vec![token]])
 }
 
-/// Applies the quantifier that follows an atom, if there is one.
-fn repeat_atom(mut atom: Alternatives, letters: &mut Peekable<Chars<'_>>) -> Option<Alternatives> {
-    let Some(quantifier) = letters.next_if(|letter| "?*+".contains(*letter)) else {
-        return Some(atom);
-    };
-    if quantifier == '?' {
+/// Continues each of `starts` with each alternative of `tree`.
+fn append_tree(starts: Alternatives, tree: &Ast) -> Option<Alternatives> {
+    let ends = expand_tree(tree)?;
+    if starts.len() * ends.len() > ALTERNATIVES_MAX {
+        return None;
+    }
+    let extend = |start: Vec<RegexToken>| ends.iter().map(move |end| [&start[..], end].concat());
+    Some(starts.into_iter().flat_map(extend).collect())
+}
+
+/// A reluctant quantifier matches the same names as a greedy one.
+fn expand_repetition(repetition: &Repetition) -> Option<Alternatives> {
+    let mut atom = expand_tree(&repetition.ast)?;
+    if repetition.op.kind == RepetitionKind::ZeroOrOne {
         atom.push(Vec::new());
         return Some(atom);
     }
@@ -194,12 +184,12 @@ fn repeat_atom(mut atom: Alternatives, letters: &mut Peekable<Chars<'_>>) -> Opt
     let [RegexToken::One { matches_dot }] = tokens[..] else {
         return None;
     };
-    if quantifier == '*' {
-        tokens.clear();
+    match repetition.op.kind {
+        RepetitionKind::ZeroOrMore => tokens.clear(),
+        RepetitionKind::OneOrMore => {}
+        _ => return None,
     }
     tokens.push(RegexToken::Any { matches_dot });
-    // A reluctant quantifier matches the same names.
-    letters.next_if_eq(&'?');
     Some(atom)
 }
 

@@ -7,11 +7,11 @@ use crate::command::init::grants::name_state_role;
 use crate::command::init::request::SqlRequest;
 use crate::config::Config;
 use crate::operator::options::SqlServer;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::extensions::access::SETUP_SCHEMA;
 use crate::servers::publisher::inheritance::CLONE_SCHEMA;
 use crate::servers::publisher::keyless;
 use crate::servers::publisher::scope::REVERSE_SCHEMA;
+use crate::servers::table_sync::copy_targets::list;
 use crate::servers::write_gate::step::GATE_SCHEMA;
 use crate::text::printable;
 
@@ -164,7 +164,7 @@ impl ScriptSummary {
             };
             additions.push(format!("REPLICA IDENTITY FULL on published {tables}"));
         }
-        if is_publisher && config.producer_options.replicates_ddl {
+        if is_publisher && config.producer.replicates_ddl {
             additions.push(
                 "event triggers that capture schema changes, with their schema walbraid_ddl".into(),
             );

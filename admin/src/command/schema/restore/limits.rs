@@ -67,7 +67,7 @@ pub(super) struct ReplicationLimits {
 
 impl ReplicationLimits {
     pub(super) async fn read(config: &Config, servers: &SchemaComparer) -> Result<Self, Stop> {
-        let options = &config.consumer_options;
+        let options = &config.consumer.replication;
         let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
         let [publisher_roles, subscriber_roles] = [
             publisher

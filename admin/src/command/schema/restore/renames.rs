@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use tokio_postgres::types::Oid;
-use walbraid_schemas::inventory::{Member, TableName};
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::{Member, TableName};
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::marks::known_members;
 use walbraid_subscriber::store::streams::Stream;

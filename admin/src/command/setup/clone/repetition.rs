@@ -5,7 +5,6 @@
 use walbraid_kafka::table_sync::Subscriber;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::clones::{self, CloneStart};
-use walbraid_subscriber::store::schema::{self, VERSION};
 
 use crate::command::setup::SetupRun;
 use crate::operator::Operator;
@@ -19,9 +18,7 @@ impl SetupRun<'_> {
         operator: &dyn Operator,
     ) -> Result<(), Stop> {
         let (config, clone) = (self.config, self.subscriber);
-        if schema::version(clone).await? == Some(VERSION)
-            && let Some((stream, _)) = self.find_own_stream().await?
-        {
+        if let Some((stream, _)) = self.find_own_stream().await? {
             self.require_anchor(&stream).await?;
         }
         let Some(stored) = clones::read(clone, &config.stream).await? else {
@@ -32,7 +29,7 @@ impl SetupRun<'_> {
         };
         if let Some(id) = fan_out::joined_as(config, clone).await? {
             let roster = fan_out::roster(config).read().await?;
-            fan_out::refuse_other_group(&roster, &id, &config.consumer.group_id())?;
+            fan_out::refuse_other_group(&roster, &id, &config.consumer.kafka.group_id.clone())?;
         }
         let lsn = continue_from(stored, given)?.lsn;
         if let Some(given) = given.filter(|given| *given != lsn) {

@@ -5,8 +5,8 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets;
 
 const COPY_HINT: &str = "Start from an empty subscriber, with snapshot.mode = \"initial\".";
 
@@ -22,7 +22,7 @@ WHERE p.pubname = ANY ($1)
 
 /// Fails if the stream is two-way, has a schema map, or publishes only a part of a table.
 pub(super) async fn refuse_unsuitable(config: &Config, publisher: &Session) -> Result<(), Stop> {
-    if is_two_way(&config.consumer_options) {
+    if is_two_way(&config.consumer.replication) {
         let message = "a two-way stream cannot start from a clone";
         return Err(Stop::new(StopKind::Usage, message).hint(COPY_HINT));
     }

@@ -8,8 +8,8 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::clones;
 
 use crate::command::setup::{SetupProgress, SetupRun};
-use crate::servers::table_sync::copy_targets;
 use crate::servers::subscriber::{fan_out, unknown_stream};
+use crate::servers::table_sync::copy_targets;
 use crate::stream::pending_clone;
 
 impl SetupRun<'_> {

@@ -31,7 +31,7 @@ pub(super) async fn choose_tables(
         .subscriber
         .fetch_optional("SELECT FROM pg_publication LIMIT 1", &[])
         .await?;
-    if publication.is_some() || config.consumer_options.may_be_two_way() {
+    if publication.is_some() || config.consumer.replication.may_be_two_way() {
         return Ok(BTreeSet::new());
     }
     let rows = servers.publisher.fetch_all(LARGE_TABLES, &[]).await?;

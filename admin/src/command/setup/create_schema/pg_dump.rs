@@ -10,14 +10,14 @@ use tokio_postgres::Row;
 use walbraid_catalog::CreationBatch;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
 use super::archive::{self, ArchiveEntry, ObjectAddress};
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 
 const ARGUMENTS: [&str; 12] = [
     "--schema-only",

@@ -19,7 +19,8 @@ impl SetupRun<'_> {
     /// The target of `public`, if DDL is replicated and that schema holds nothing yet.
     pub(super) async fn find_new_public_target(&self) -> Result<Option<&str>, Stop> {
         let target = self.config.schema_map().find_target("public");
-        let Some(target) = target.filter(|_| self.config.consumer_options.replicates_ddl) else {
+        let Some(target) = target.filter(|_| self.config.consumer.replication.replicates_ddl)
+        else {
             return Ok(None);
         };
         let rows = self.subscriber.fetch_all(SCHEMA, &[&target]).await?;
@@ -42,7 +43,7 @@ impl SetupRun<'_> {
             let sql = format!("COMMENT ON SCHEMA {schema} IS {}", literal(comment));
             self.subscriber.run(&sql).await?;
         }
-        if self.config.consumer_options.replicates_grants && wanted.get("is_open") {
+        if self.config.consumer.replication.replicates_grants && wanted.get("is_open") {
             let sql = format!("GRANT USAGE ON SCHEMA {schema} TO PUBLIC");
             self.subscriber.run(&sql).await?;
         }

@@ -6,19 +6,19 @@
 use std::collections::HashMap;
 
 use tokio_postgres::error::SqlState;
+use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
-use walbraid_schemas::Stop;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::marks;
 
 use crate::config::Config;
-use crate::servers::table_sync::copied::count_rows;
-use crate::servers::table_sync::copy_targets::{self, count, list};
 use crate::servers::published::locate_table;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::table_sync::copied::count_rows;
+use crate::servers::table_sync::copy_targets::{self, count, list};
 
 const REASON: &str = "the --copy command left it empty, but the publisher had rows";
 

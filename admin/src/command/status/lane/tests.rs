@@ -174,7 +174,7 @@ fn the_first_reason_wins() {
     let notice = |lane: &mut LaneReport| {
         lane.producer = StreamAnswer::No;
         lane.notice = Some(Notice {
-remedy: walbraid_schemas::error::Remedy::Other,
+            remedy: walbraid_schemas::error::Remedy::Other,
             kind: "slot-missing".to_owned(),
             message: "slot \"a\" does not exist".to_owned(),
             detail: None,

@@ -1,7 +1,7 @@
 //! Tests of the verdict.
 
+use walbraid_schemas::error::FailedTransaction;
 use walbraid_schemas::error::finding::Finding;
-use walbraid_schemas::error::{FailedTransaction, Stop};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Environment;
 
@@ -202,7 +202,9 @@ fn a_failed_transaction_is_summarized_by_its_stored_cause() {
         is_skippable: true,
         cause: "null value".to_owned(),
     };
-    let facts = Stop::new(StopKind::RowRefused, "").at_transaction(failed).facts;
+    let facts = Stop::new(StopKind::RowRefused, "")
+        .at_transaction(failed)
+        .facts;
     let (row, mut verdict) = (lane.row.clone(), StreamVerdict::default());
     verdict.judge_lanes(&[lane], true);
     verdict.note_causes(&[StoppedLane { row, facts }]);

@@ -61,7 +61,8 @@ impl TableListing {
             self.tables = Vec::new();
             self.tables = read_applied_outlines(config, &pair.source).await?;
             self.writers =
-                OtherWriters::read(&pair.control, &config.stream, &config.consumer_options).await?;
+                OtherWriters::read(&pair.control, &config.stream, &config.consumer.replication)
+                    .await?;
             self.debt = began.elapsed();
         }
         Ok(())

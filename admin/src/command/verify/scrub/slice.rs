@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use tokio::time::Instant;
-use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_schemas::sql::work_table::is_work_table;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::scrubs::tables::{self, ScrubTableWriter};
@@ -22,7 +22,7 @@ use super::table::{MARKED, MarkChange, PartOutcome, ScrubbedTable, SliceContext}
 use super::{ScrubMemory, is_copying};
 use crate::command::verify::align::ServerPair;
 use crate::command::verify::compare::on_both;
-use crate::command::verify::plan::TablePlanner;
+use crate::command::verify::planner::TablePlanner;
 use crate::command::verify::record::build_mark;
 use crate::servers::subscriber::marks::read as read_with_pending;
 

@@ -73,8 +73,6 @@ fn fill_route(topic: &str) -> String {
 }
 
 fn read_outbox(check: &mut ConfigValidator, export: &mut ExportConfig) {
-    export.fallback_topic = check.optional(FALLBACK);
-    export.routed_topics_max = check.number("export.outbox_topics_max");
     export.events.message_prefixes = check.list("export.message_prefixes");
     let outbox = &mut export.events.outbox;
     outbox.takes_messages = check.text(MESSAGES) == "outbox";

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use tokio_postgres::types::Oid;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sql::quote::{identifier, qualified};
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sql::quote::{identifier, qualified};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::fate::{GapCause, RowFate};
 use super::{RelationList, StoredRelation};
 use crate::config::Config;
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::extensions::unsupported;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 use crate::text::warnings::warn_of;
 
 /// The subject of the findings.

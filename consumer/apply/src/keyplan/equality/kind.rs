@@ -15,7 +15,7 @@ use walbraid_schemas::text::{parse_float4, parse_float8};
 use super::digest::KeyDigest;
 use super::{clock, nested, scalar};
 use crate::table::keys::{KeyType, TypeForm};
-use crate::text::number;
+use walbraid_schemas::text::number;
 
 /// How values of a type are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use walbraid_apply::protocol::action::{Action, TakeOver};
-use walbraid_apply::engine::{Engine, OTHER_SESSION};
-use walbraid_apply::protocol::event::{Event, Stored};
-use walbraid_apply::transaction::record::Record;
 use walbraid_apply::dependency::footprint::old_row;
+use walbraid_apply::engine::{Engine, OTHER_SESSION};
 use walbraid_apply::mapping::Mapped;
+use walbraid_apply::protocol::action::{Action, TakeOver};
+use walbraid_apply::protocol::event::{Event, Stored};
 use walbraid_apply::protocol::old_row::OldRow;
 use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::unit::Unit;
+use walbraid_schemas::chain::merge::Merge;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::envelope::lanes::LaneInfo;
-use walbraid_schemas::chain::merge::Merge;
 use walbraid_schemas::{Body, Envelope, Lsn};
 
 use super::Environment;

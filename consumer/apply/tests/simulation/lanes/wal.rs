@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use walbraid_apply::mapping::Target;
-use walbraid_decode::encoder::LinkPart;
 use walbraid_decode::assembler::event::{Begin, Change, ChangeKind, Commit, Event, Settled};
 use walbraid_decode::decoder::relation::Relation;
-use walbraid_decode::route::{ForeignKey, Router, TableKeys, UniqueKey};
+use walbraid_decode::encoder::LinkPart;
 use walbraid_decode::pgoutput::tuple::{Datum, OldTuple, Tuple};
+use walbraid_decode::route::{ForeignKey, Router, TableKeys, UniqueKey};
 use walbraid_schemas::envelope::lanes::LaneInfo;
 use walbraid_schemas::{Body, LinkKind, Lsn, Part, TableRef};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use walbraid_apply::schedule::commit_order::Commit;
-use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::change::failure::{Failure, ServerFailure};
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::Position;

@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use walbraid_apply::protocol::event::Event;
 use walbraid_apply::dependency::footprint::old_row;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::protocol::old_row::{OldRow, ReadId};
 use walbraid_apply::old_values::query::query;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::protocol::old_row::{OldRow, ReadId};
 
 use super::schema::table_of;
 use super::server::Server;

@@ -5,14 +5,14 @@ mod checks;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use walbraid_apply::protocol::action::Action;
-use walbraid_apply::schedule::commit_order::OnMissing;
-use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::protocol::event::Event;
-use walbraid_apply::transaction::record::Record;
 use walbraid_apply::change::failure::Failure;
+use walbraid_apply::engine::{Config, Engine};
 use walbraid_apply::mapping::Target;
+use walbraid_apply::protocol::action::Action;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::unit::UnitId;
 use walbraid_apply::worker::Peers;
 use walbraid_schemas::chain::Start;
@@ -457,6 +457,7 @@ impl Run {
                 assert_eq!((left, self.workers.len()), (Some(0), worker.0));
             }
             Action::TakeOver { .. } => self.take_over(),
+            Action::Remerge => unreachable!("this simulation merges no lanes"),
             Action::Stop(stop) => self.stopped = Some(*stop),
             Action::ReadPrepared(wanted) => self.questions.ask(wanted),
             Action::ReadOldValues { read, table, keys } => self.reads.ask(read, table, keys),

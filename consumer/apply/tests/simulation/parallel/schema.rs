@@ -10,9 +10,13 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::table::keys::{Firing, ForeignKey, KeyColumn, KeyIndex, KeySource, KeyType, Keys, Reference, Root};
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::table::relation::{Column, Hindrances, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
+use walbraid_apply::table::keys::{
+    Firing, ForeignKey, KeyColumn, KeyIndex, KeySource, KeyType, Keys, Reference, Root,
+};
+use walbraid_apply::table::relation::{
+    Column, Hindrances, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
 use walbraid_schemas::table::{self, Carrier, Identity, Table};
 
 use crate::random::Random;

@@ -1,7 +1,7 @@
 //! What differs from run to run besides the history.
 
-use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::engine::Config;
+use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::schedule::pace::Workers;
 use walbraid_apply::schedule::retry_rule::BackOff;
 use walbraid_apply::schedule::scheduler::InFlightLimits;

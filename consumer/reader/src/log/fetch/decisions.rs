@@ -3,8 +3,8 @@
 //! They form a merged chain in lane 0, so the engine applies them like any others. Nothing may read
 //! the topic for this subscriber afterwards, because their LSNs are not the publisher's.
 
-use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::chain::merge::Merge;
+use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part, StopKind};
 
 use super::Fetch;

@@ -17,8 +17,8 @@ use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client;
 use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
 use walbraid_schemas::chain::merge::{Merge, Refused};
+use walbraid_schemas::envelope::lanes::{LaneInfo, Layout};
 use walbraid_schemas::envelope::schema_copy::PartPosition;
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
 
@@ -49,7 +49,7 @@ const TIMEOUT: Duration = Duration::from_millis(PIECE_MS);
 
 /// Where reading a lane starts.
 #[derive(Clone, Copy)]
-pub struct LaneStart {
+pub(crate) struct LaneStart {
     pub partition: i32,
     pub position: Position,
     pub start: Start,
@@ -309,10 +309,7 @@ impl MergeSource {
         let input = |(&lane, queue): (&LaneStart, _)| MergedLane {
             lane,
             queue,
-            filter: StreamRecordFilter::new(
-                Some(lane.position.incarnation),
-                lane.start.offset,
-            ),
+            filter: StreamRecordFilter::new(Some(lane.position.incarnation), lane.start.offset),
             fallback: SeekFallback::default(),
             must_seek_back: false,
             schema_headers: Vec::new(),
@@ -510,8 +507,7 @@ impl MergeSource {
         let offset = Offset::Offset(start.offset);
         self.consumer
             .seek(&self.topic, partition, offset, TIMEOUT)?;
-        input.filter =
-            StreamRecordFilter::new(Some(position.incarnation), start.offset);
+        input.filter = StreamRecordFilter::new(Some(position.incarnation), start.offset);
         (input.fallback, input.must_seek_back) = (fallback, false);
         input.lane.has_skipped = false;
         self.merge.restart(number, start.in_chain());

@@ -11,9 +11,9 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef};
 
 use super::Tables;
+use crate::error::RetryCounter;
 use crate::error::{Failure, Retry};
 use crate::log::record::FetchedRecord;
-use crate::metrics::LaneMetrics;
 
 const REGISTERED_HINT: &str = "The record's producer had a schema registry. Set \"registry.url\" \
                                to that registry, and restart this process.";
@@ -43,7 +43,7 @@ impl Tables {
         &mut self,
         tables: &[TableRef],
         shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Vec<String>, Failure> {
         let mut schemas = Vec::new();
         for reference in tables {
@@ -77,7 +77,7 @@ impl Tables {
         &mut self,
         table: &TableRef,
         shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
+        metrics: &dyn RetryCounter,
     ) -> Result<Arc<Table>, Failure> {
         let mut retry = Retry::seen("searching the topic for a schema", self.trouble.clone());
         loop {

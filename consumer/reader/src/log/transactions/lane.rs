@@ -1,10 +1,10 @@
 //! One lane of a transaction reader: finds its start, and feeds its records to the merge.
 
+use walbraid_schemas::chain::merge::{Merge, Refused};
 use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::inventory::{Inventory, InventoryUpdate, Reassembler};
 use walbraid_schemas::envelope::lanes::Layout;
-use walbraid_schemas::chain::merge::{Merge, Refused};
+use walbraid_schemas::inventory::{Inventory, InventoryUpdate, Reassembler};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
 
 use super::Start;

@@ -10,8 +10,8 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
 use walbraid_kafka::topic::{RangeReader, ReadError, ends_fetching, watermarks};
-use walbraid_schemas::envelope::{NO_CLAIM, headers};
 use walbraid_schemas::envelope::lanes::Layout;
+use walbraid_schemas::envelope::{NO_CLAIM, headers};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::error::{Cause, Failure, Retry};

@@ -13,8 +13,8 @@ use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
 pub use self::time_search::TimeSearchOutcome;
 use super::build_clients;
 use super::partition::{PartitionReader, PartitionRecord, SEARCH_RECORDS_MIN};
-use crate::config::Config;
 use crate::error::Failure;
+use walbraid_kafka::topic::TopicConfig;
 
 /// No commit time is this much later than its record's timestamp, unless a clock is wrong.
 const DISORDER_MAX_US: i64 = 60_000_000;
@@ -25,7 +25,7 @@ const RATE_WINDOWS: [i64; 3] = [256, 8_192, 131_072];
 
 /// The records of one incarnation in the first `lane_count` partitions.
 pub struct TopicSurvey<'a> {
-    pub config: &'a Config,
+    pub config: &'a TopicConfig,
     pub incarnation: Incarnation,
     pub lane_count: u32,
 }
@@ -58,8 +58,8 @@ fn date_record(record: &PartitionRecord) -> SystemTime {
 
 impl<'a> TopicSurvey<'a> {
     /// A survey of the topic's newest incarnation. `None` if it has no records of walbraid.
-    pub async fn of_newest(config: &'a Config) -> Result<Option<Self>, Failure> {
-        let lane = PartitionReader::open(&build_clients(config), &config.kafka.topic, 0).await?;
+    pub async fn of_newest(config: &'a TopicConfig) -> Result<Option<Self>, Failure> {
+        let lane = PartitionReader::open(&build_clients(config), &config.topic, 0).await?;
         Ok(lane.newest().await?.map(|newest| Self {
             config,
             incarnation: newest.envelope.incarnation,
@@ -68,7 +68,7 @@ impl<'a> TopicSurvey<'a> {
     }
 
     async fn open_lane(&self, lane: u32) -> Result<PartitionReader, Failure> {
-        PartitionReader::open(&build_clients(self.config), &self.config.kafka.topic, lane).await
+        PartitionReader::open(&build_clients(self.config), &self.config.topic, lane).await
     }
 
     /// An LSN before every transaction that committed at or after the time.

@@ -16,8 +16,8 @@ use walbraid_subscriber::database::catalog::Session;
 
 use super::{StreamBoundary, build_report, is_schema};
 use crate::ddl::context::DdlContext;
-use crate::ddl::table_sync::CopyLedger;
 use crate::ddl::describe::describe_subjects;
+use crate::ddl::table_sync::CopyLedger;
 
 static USERS: LazyLock<String> =
     LazyLock::new(|| expand_mentions(include_str!("common_objects.sql")));
@@ -140,7 +140,9 @@ impl StreamBoundary {
         }
         if !tables.is_empty() {
             let writers = copies.read_writers(session, context).await?;
-            let mut shared = writers.list_replicated(&context.options).into_iter();
+            let mut shared = writers
+                .list_replicated(&context.config.replication)
+                .into_iter();
             if let Some((table, _)) = shared.find(|(table, _)| tables.contains(table)) {
                 let user = format!("table {table} of another stream");
                 return Ok(Some(ObjectClaim::Used(user)));

@@ -19,13 +19,13 @@ const LABELS: &str = "
 SELECT e.enumtypid, f.label, e.enumlabel::text
 FROM walbraid.former_labels_writer f JOIN pg_catalog.pg_enum e ON e.oid = f.enum_value
 WHERE f.renamed_at > pg_catalog.now() - pg_catalog.make_interval(days => $1)
-    AND pg_catalog.to_jsonb(f) ->> 'is_reused' IS DISTINCT FROM 'true' AND NOT EXISTS (
+    AND f.is_reused IS NOT TRUE AND NOT EXISTS (
     SELECT FROM pg_catalog.pg_enum WHERE enumtypid = e.enumtypid AND enumlabel::text = f.label)";
 
 /// For each enum, the present label for each former one.
 pub(crate) type RenamedLabels = HashMap<Oid, HashMap<String, String>>;
 
-/// `check` also maps tables before the schema is installed or upgraded.
+/// `check` also maps tables before the schema is installed.
 async fn has_table(session: &Session) -> Result<bool, Failure> {
     Ok(!session.query(HAS_TABLE, &[]).await?.is_empty())
 }

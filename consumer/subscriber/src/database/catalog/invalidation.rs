@@ -10,13 +10,14 @@
 //! one of its relations is asked for.
 
 use std::collections::{BTreeSet, HashMap};
+use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use lru::LruCache;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Row, Statement};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::recent::RecentMap;
 
 use super::session::Session;
 
@@ -24,7 +25,7 @@ use super::session::Session;
 const GROUPS_MAX: usize = 512;
 
 /// More than are mapped between two checks.
-const NOTED_RELATIONS_MAX: usize = 4_096;
+const NOTED_RELATIONS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).unwrap();
 
 /// Bounds the delay for changes that invalidate no table, such as granting BYPASSRLS.
 const AGE_MAX: Duration = Duration::from_secs(600);
@@ -72,12 +73,12 @@ pub(super) type DefinitionDigests = HashMap<Oid, Option<DefinitionDigest>>;
 pub(super) struct DigestCache {
     query: &'static str,
     group_relations_max: usize,
-    groups: RecentMap<u64, SentinelGroup>,
+    groups: LruCache<u64, SentinelGroup>,
     /// The group of each relation.
     places: HashMap<Oid, u64>,
     last_id: u64,
     /// The sources that relations had when they were mapped. They may be outdated.
-    noted: RecentMap<Oid, CatalogSources>,
+    noted: LruCache<Oid, CatalogSources>,
 }
 
 struct SentinelGroup {
@@ -91,10 +92,10 @@ impl DigestCache {
         Self {
             query,
             group_relations_max,
-            groups: RecentMap::new(GROUPS_MAX),
+            groups: LruCache::unbounded(),
             places: HashMap::new(),
             last_id: 0,
-            noted: RecentMap::new(NOTED_RELATIONS_MAX),
+            noted: LruCache::sparse(NOTED_RELATIONS_MAX),
         }
     }
 
@@ -122,10 +123,12 @@ impl DigestCache {
                 for oid in group.digests.keys() {
                     self.places.insert(*oid, self.last_id);
                 }
-                self.groups.insert(self.last_id, group);
+                self.groups.put(self.last_id, group);
             }
         }
-        for (_, group) in self.groups.trim() {
+        while self.groups.len() > GROUPS_MAX
+            && let Some((_, group)) = self.groups.pop_lru()
+        {
             self.unlist(&group);
         }
         Ok(digests)
@@ -134,7 +137,7 @@ impl DigestCache {
     /// Makes sure that the cache never returns something older than `digest`.
     pub(super) fn expire_older(&mut self, relation: Oid, digest: &DefinitionDigest) {
         if let Some(id) = self.places.get(&relation)
-            && let Some(group) = self.groups.get(id)
+            && let Some(group) = self.groups.get_mut(id)
             && group.digests.get(&relation).and_then(Option::as_ref) != Some(digest)
         {
             group.sentinel = None;
@@ -145,8 +148,7 @@ impl DigestCache {
     pub(super) fn note_sources(&mut self, relation: Oid, row: &Row) -> Result<(), Failure> {
         let mut sources = CatalogSources::default();
         add_sources(&mut sources, row)?;
-        self.noted.insert(relation, sources);
-        self.noted.trim();
+        self.noted.put(relation, sources);
         Ok(())
     }
 
@@ -192,7 +194,7 @@ impl DigestCache {
     }
 
     fn take_group(&mut self, id: u64) -> Option<SentinelGroup> {
-        let group = self.groups.remove(&id)?;
+        let group = self.groups.pop(&id)?;
         self.unlist(&group);
         Some(group)
     }

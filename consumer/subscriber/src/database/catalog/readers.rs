@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::config::ReplicationSettings;
 use tokio_postgres::Client;
-use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::sql::quote::literal;
 use walbraid_wire::Sql;
@@ -30,20 +30,26 @@ pub struct ReaderState {
 
 impl ReaderState {
     /// Reads the state, and keeps it with the session.
-    pub async fn read(session: &Session, options: &Options) -> Result<Self, Failure> {
+    pub async fn read(
+        session: &Session,
+        replication: &ReplicationSettings,
+    ) -> Result<Self, Failure> {
         *session.reader_state.lock().await = None;
-        Self::read_cached(session, options).await
+        Self::read_cached(session, replication).await
     }
 
     /// The state that the session has kept, or a new one if that is old.
-    pub(crate) async fn read_cached(session: &Session, options: &Options) -> Result<Self, Failure> {
+    pub(crate) async fn read_cached(
+        session: &Session,
+        replication: &ReplicationSettings,
+    ) -> Result<Self, Failure> {
         let mut kept = session.reader_state.lock().await;
         if let Some(state) = kept.as_ref()
             && state.read_at.elapsed() < AGE_MAX
         {
             return Ok(state.clone());
         }
-        let condition = build_condition(&options.conflicts.feedback_slots);
+        let condition = build_condition(&replication.conflicts.feedback_slots);
         let select = format!("SELECT WHERE {condition}");
         let statement = Sql::prepare_once(session, &select).await?;
         let rows = Client::query(session, &statement, &[]).await?;

@@ -36,7 +36,7 @@ pub struct Routed {
 
 /// A table that is slow to apply.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub struct SlowTable {
+pub(crate) struct SlowTable {
     /// `schema.table`, of the subscriber.
     pub table: String,
     /// The average time for a change, in its slowest kind of statement.
@@ -49,7 +49,7 @@ pub struct SlowTable {
 
 /// One engine's counts about lanes.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub struct LaneCounts {
+pub(crate) struct LaneCounts {
     /// Dependencies on other lanes.
     pub waits: Vec<CrossLaneWait>,
     /// The tables that selected each of the engine's lanes.
@@ -117,8 +117,7 @@ impl Statistics {
 
 /// Reads each lane's part of a stream, in the order of the lanes.
 pub async fn read_shares(client: &Client, stream: &str) -> Result<Vec<LaneShare>, Failure> {
-    // Schema 3 has no column `bundle`.
-    let sql = "SELECT l.lane, coalesce((pg_catalog.to_jsonb(l) ->> 'bundle')::integer, l.lane), \
+    let sql = "SELECT l.lane, coalesce(l.bundle, l.lane), \
                       l.transactions_applied, e.tally ->> 'lanes' \
                FROM walbraid.lanes l LEFT JOIN walbraid.explained e ON e.lane_id = l.id \
                WHERE l.stream = $1 ORDER BY l.lane";

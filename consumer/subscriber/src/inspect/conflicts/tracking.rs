@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use walbraid_reader::config::{Options, Rules};
+use crate::config::{ReplicationSettings, Rules};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Table;
 use walbraid_schemas::error::finding::Finding;
@@ -11,7 +11,7 @@ use walbraid_wire::Sql;
 
 use crate::conflicts;
 use crate::inspect::published::Published;
-use crate::store::schema::{self, SchemaFeature, UNMATCHED_KEYS};
+use crate::store::schema::{self, UNMATCHED_KEYS};
 
 const SUBJECT: &str = "conflicts: delete tracking";
 
@@ -20,25 +20,25 @@ const SUBJECT: &str = "conflicts: delete tracking";
 pub async fn delete_tracking(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
     published: &[Published],
 ) -> Result<Vec<Finding>, Failure> {
-    if !options.conflicts.any(Rules::tracks_deletes) {
+    if !replication.conflicts.any(Rules::tracks_deletes) {
         return Ok(Vec::new());
     }
     let mut tracked = Vec::from_iter(published);
-    tracked.retain(|one| options.tracks_deletes(&one.table.schema, &one.table.name));
+    tracked.retain(|one| replication.tracks_deletes(&one.table.schema, &one.table.name));
     let roots = super::query(sql, "SELECT DISTINCT root FROM tree", &tracked, true).await?;
     let oids: Vec<u32> = roots.iter().map(|row| row.get(0)).collect();
     let mut findings = unmatched_keys(sql, &oids).await?;
-    if options.is_two_way() {
+    if replication.is_two_way() {
         findings.extend(unowned_tables(sql, &oids).await?);
     }
     let tables = Vec::from_iter(tracked.iter().map(|one| one.table()));
-    let mut untracked = untracked_names(sql, stream, options, &tables).await?;
+    let mut untracked = untracked_names(sql, stream, replication, &tables).await?;
     if !untracked.is_empty() {
         let reported: HashSet<_> =
-            HashSet::from_iter(untracked_names(sql, stream, options, &[]).await?);
+            HashSet::from_iter(untracked_names(sql, stream, replication, &[]).await?);
         untracked.retain(|table| !reported.contains(table));
     }
     findings.extend(untracked.into_iter().map(warn_untracked));
@@ -49,22 +49,22 @@ pub async fn delete_tracking(
 pub(super) async fn triggers(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
 ) -> Result<Vec<Finding>, Failure> {
-    let untracked = untracked_names(sql, stream, options, &[]).await?;
+    let untracked = untracked_names(sql, stream, replication, &[]).await?;
     Ok(untracked.into_iter().map(warn_untracked).collect())
 }
 
 async fn untracked_names(
     sql: &Sql,
     stream: &str,
-    options: &Options,
+    replication: &ReplicationSettings,
     published: &[&Table],
 ) -> Result<Vec<String>, Failure> {
-    if !schema::supports(sql, SchemaFeature::Conflicts).await? {
+    if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
-    let untracked = conflicts::untracked_tables(sql, stream, options, published).await?;
+    let untracked = conflicts::untracked_tables(sql, stream, replication, published).await?;
     Ok(untracked.into_iter().map(|table| table.name).collect())
 }
 

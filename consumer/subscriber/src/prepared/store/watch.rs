@@ -11,9 +11,9 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::metrics::LaneMetrics;
 use tokio::sync::watch;
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 

@@ -23,7 +23,7 @@ fn builders_sql(ids: &str) -> String {
     format!("{requests} AND granted AND mode = 'ExclusiveLock'")
 }
 
-/// The stream's builds, in order. The schema must support table copies.
+/// The stream's builds, in order.
 pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failure> {
     select(
         sql,
@@ -97,7 +97,7 @@ pub async fn update(
     let update = format!(
         "UPDATE walbraid.deferred_ddl_writer
          SET statement = $2, ({FACT_COLUMNS}) = (SELECT {FACT_COLUMNS} FROM {}) WHERE id = $1",
-        facts_sql(3)
+        facts_sql("$3")
     );
     let facts = serde_json::json!(facts).to_string();
     Ok(sql.execute(&update, &[&id, &statement, &facts]).await? > 0)

@@ -64,7 +64,9 @@ impl BundleUpdate<'_> {
         let names = column(states, |one| one.state.name());
         let since = column(states, |one| one.since);
         let kinds = column(states, |one| one.state.stop_kind());
-        let facts = column(states, |one| stops::encode(one.state.find_facts(), encoding));
+        let facts = column(states, |one| {
+            stops::encode(one.state.find_facts(), encoding)
+        });
         let bundle = lanes.first().map(|lane| lane.number.cast_signed());
         let ids = column(lanes, |lane| lane.lane_id);
         let lsns = column(lanes, |lane| PgLsn::from(lane.position.end_lsn.0));

@@ -5,16 +5,16 @@
 
 use std::time::SystemTime;
 
+use crate::config::LaneOrder;
 use tokio_postgres::Client;
 use tokio_postgres::types::{PgLsn, Type};
-use walbraid_reader::config::LaneOrder;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-/// `to_jsonb` also works before schema version 4, which adds the column. Anchors use no slot.
+/// Anchors use no slot.
 const READ: &str = "
-SELECT l.id, l.updated_at, pg_catalog.to_jsonb(l) ->> 'lane_order',
+SELECT l.id, l.updated_at, l.lane_order,
        (SELECT max(lane) + 1 FROM walbraid.lanes WHERE stream = $1),
        EXISTS (SELECT FROM walbraid.lanes n JOIN walbraid.progress p ON p.lane_id = n.id
                WHERE n.stream = $1 AND n.epoch = 0 AND l.epoch > 0),

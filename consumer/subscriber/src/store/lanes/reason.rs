@@ -4,8 +4,8 @@
 //! shows an error. The two functions are a pair. A row that an older version wrote has no such
 //! lines: all of it is the message.
 
-use walbraid_schemas::error::{Notice, Stop};
 use walbraid_schemas::error::stored_text::{BEFORE_DETAIL, BEFORE_HINT, split_reason};
+use walbraid_schemas::error::{Notice, Stop};
 
 /// What is known of the reason.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::error::{Notice, Stop, StopFacts};
+use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
@@ -78,12 +78,7 @@ impl LaneState {
 
     /// Writes the state alone into the row of the lane that this owner has raised the epoch of.
     /// `since` stays if the row has that state and reason already.
-    pub async fn write(
-        &self,
-        sql: &Sql,
-        owner: Uuid,
-        member: &str,
-    ) -> Result<(), Failure> {
+    pub async fn write(&self, sql: &Sql, owner: Uuid, member: &str) -> Result<(), Failure> {
         let reason = self.reason().map(|reason| reason.text());
         let reason = reason.map(|text| legible(sql.server_encoding(), text));
         let since = "CASE WHEN state = $2 AND reason = $3 THEN since \
@@ -152,8 +147,8 @@ impl LaneRow {
         let (name, kind) = (self.state.name(), self.state.stop_kind());
         let [applied, flushed] = [self.applied_lsn.0, flushed_lsn.0].map(PgLsn::from);
         let quiet = quiet.map(|lsn| PgLsn::from(lsn.0));
-let facts = stops::encode(self.state.find_facts(), sql.server_encoding());
-let parameters: [&(dyn ToSql + Sync); _] = [
+        let facts = stops::encode(self.state.find_facts(), sql.server_encoding());
+        let parameters: [&(dyn ToSql + Sync); _] = [
             &ownership.lane_id,
             &ownership.epoch,
             &ownership.owner,
@@ -167,9 +162,12 @@ let parameters: [&(dyn ToSql + Sync); _] = [
             &commit_time,
             &self.transactions_applied,
             &self.member,
-&facts,
-];
-let update = format!("{UPDATE}, {} WHERE id = $1 AND epoch = $2 AND owner = $3", stops::assign_sql("$14"));
+            &facts,
+        ];
+        let update = format!(
+            "{UPDATE}, {} WHERE id = $1 AND epoch = $2 AND owner = $3",
+            stops::assign_sql("$14")
+        );
         let update = sql.prepare_once(&update).await?;
         let written = sql.execute(&update, &parameters).await?;
         if written == 1 {

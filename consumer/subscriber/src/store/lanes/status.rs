@@ -5,9 +5,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::config::LaneOrder;
 use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
-use walbraid_reader::config::LaneOrder;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;

@@ -31,12 +31,12 @@ impl StoppedLane {
         let Self { row, facts } = self;
         let kind = row.stop_kind.as_deref().filter(|_| !row.is_of_producer());
         let (kind, reason) = (StopKind::from_name(kind?)?, row.reason?);
-Some(Stop {
-detail: reason.detail,
-hint: reason.hint,
-facts,
-..Stop::new(kind, reason.message)
-})
+        Some(Stop {
+            detail: reason.detail,
+            hint: reason.hint,
+            facts,
+            ..Stop::new(kind, reason.message)
+        })
     }
 }
 

@@ -44,7 +44,7 @@ const UNMATCHED_HINT: &str = "On the subscriber, convert the table's values as t
 const CLONE_LINES_MAX: usize = 10;
 
 /// The cause of a mark for a column that changed a value. Its subject is the column.
-pub const NARROWED: &str = "narrowed";
+pub(crate) const NARROWED: &str = "narrowed";
 
 /// One reason why a table may differ from the publisher's.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,7 +68,7 @@ pub struct Mark {
 
 /// The state of the subscriber's catalog that clears a mark.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ClearCondition {
+pub(crate) struct ClearCondition {
     /// An OID on the subscriber.
     pub relation: u32,
     /// Whether that relation must be, or must not be, the marked table or one of its partitions.

@@ -4,7 +4,6 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
-use super::is_available;
 use crate::database::encoding::escaped;
 
 /// The marks of a stream at one moment. A mark whose cause recurs is written again, which gives its
@@ -30,12 +29,10 @@ impl MarkSnapshot {
     /// Reads the present marks.
     pub async fn read(sql: &Sql, stream: &str) -> Result<Self, Failure> {
         let mut versions = Vec::new();
-        if is_available(sql).await? {
-            let select = "SELECT table_schema, table_name, concat(xmin)
+        let select = "SELECT table_schema, table_name, concat(xmin)
                           FROM walbraid.out_of_sync WHERE stream = $1";
-            for row in sql.query(select, &[&stream]).await? {
-                versions.push((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
-            }
+        for row in sql.query(select, &[&stream]).await? {
+            versions.push((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
         }
         let stream = stream.to_owned();
         Ok(Self { stream, versions })

@@ -163,11 +163,9 @@ pub async fn restart_table(
         ON CONFLICT (stream, relation) DO UPDATE
         SET revision = t.revision + 1, accepted = $4, pass = 0, turn_at = NULL, started_at = NULL,
             last_key = '{}', end_key = '{}', rows = 0, seen = '{0,0,0}', note = NULL";
-    if super::is_available(sql).await? {
-        let schema = escaped(sql.server_encoding(), &table.schema);
-        let name = escaped(sql.server_encoding(), &table.name);
-        sql.execute(insert, &[&stream, &schema, &name, &accepted.0.as_slice()])
-            .await?;
-    }
+    let schema = escaped(sql.server_encoding(), &table.schema);
+    let name = escaped(sql.server_encoding(), &table.name);
+    sql.execute(insert, &[&stream, &schema, &name, &accepted.0.as_slice()])
+        .await?;
     Ok(())
 }

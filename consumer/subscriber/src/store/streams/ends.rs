@@ -152,8 +152,7 @@ pub async fn read_end(client: &Client, stream: &str) -> Result<Option<StreamEnd>
 /// Like [`read_end`], with the time.
 pub async fn read_end_record(client: &Client, stream: &str) -> Result<Option<EndRecord>, Failure> {
     let select = format!(
-        "SELECT r.* FROM walbraid.streams s,
-             jsonb_to_record(to_jsonb(s)) AS r (stream_end text, stream_ended_at timestamptz)
+        "SELECT stream_end, stream_ended_at FROM walbraid.streams s
          WHERE s.stream = $1 AND {IS_FENCED}"
     );
     let Some(row) = client
@@ -222,7 +221,7 @@ pub async fn record_reversal_file(
 
 /// The path that [`record_reversal_file`] has stored, if the role may read it.
 pub async fn read_reversal_file(client: &Client, stream: &str) -> Result<Option<String>, Failure> {
-    let select = "SELECT to_jsonb(s) ->> 'reversal_file' FROM walbraid.streams s WHERE stream = $1";
+    let select = "SELECT reversal_file FROM walbraid.streams WHERE stream = $1";
     if may_read(client, "streams").await? == Some(true)
         && let Some(row) = client.query_opt(select, &[&stream]).await?
     {
@@ -234,7 +233,7 @@ pub async fn read_reversal_file(client: &Client, stream: &str) -> Result<Option<
 /// Whether a cutover has announced the stream as a reversal, and has not given it a start yet.
 pub async fn is_prepared_reversal(client: &Client, stream: &str) -> Result<bool, Failure> {
     let select = "SELECT FROM walbraid.streams s WHERE stream = $1 AND state = 'creating'
-                  AND (to_jsonb(s) ->> 'is_reversal')::boolean";
+                  AND is_reversal";
     Ok(may_read(client, "streams").await? == Some(true)
         && client.execute(select, &[&stream]).await? > 0)
 }
@@ -242,8 +241,7 @@ pub async fn is_prepared_reversal(client: &Client, stream: &str) -> Result<bool,
 /// Whether the stream replaced one in the other direction. Without a record, its name decides: the
 /// stream is older than schema 6, or `setup` creates it again from the reverse stream's file.
 pub async fn is_reversal(client: &Client, stream: &str) -> Result<bool, Failure> {
-    let select = "SELECT (to_jsonb(s) ->> 'is_reversal')::boolean FROM walbraid.streams s
-                  WHERE stream = $1";
+    let select = "SELECT is_reversal FROM walbraid.streams WHERE stream = $1";
     let mut stored: Option<bool> = None;
     if may_read(client, "streams").await? == Some(true)
         && let Some(row) = client.query_opt(select, &[&stream]).await?

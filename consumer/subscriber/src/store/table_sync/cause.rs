@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::types::{PgLsn, ToSql};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 

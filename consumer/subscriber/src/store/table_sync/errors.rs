@@ -1,8 +1,4 @@
 //! Stores the errors of copies.
-//!
-//! Every error increments `failures`, which only a new request resets. `stopped_request` and
-//! `stopped_failures` therefore identify the error that `stopped` describes. A consumer of release
-//! 0.3.0 leaves all three columns alone, and its errors are recognized by the mismatch.
 
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
@@ -11,8 +7,7 @@ use walbraid_wire::Sql;
 use super::CopyRow;
 
 /// Counts the error `$2`.
-const COUNT_ERROR: &str = "error = $2, failures = failures + 1, stopped_request = request, \
-    stopped_failures = failures + 1";
+const COUNT_ERROR: &str = "error = $2, failures = failures + 1";
 
 /// Stores the producer's error. `is_stopped` says that the producer makes no further attempt.
 pub async fn fail(sql: &Sql, row: &CopyRow, error: &str, is_stopped: bool) -> Result<(), Failure> {
@@ -43,8 +38,7 @@ pub async fn restart(
     let update = row.update_sql(
         "request = $1, state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0, bytes = 0, \
          error = $2::text, failures = failures + ($2 IS NOT NULL)::int, \
-         stopped = false, stopped_request = $1, \
-         stopped_failures = failures + ($2::text IS NOT NULL)::int, \
+         stopped = false, \
          reason = CASE WHEN state = 'catching_up' AND reason = 'resync' \
                        THEN 'out_of_sync' ELSE reason END",
     );

@@ -7,11 +7,10 @@ use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::error::stored_text::is_copy_stopped;
 use walbraid_wire::Sql;
 
 use super::{Reason, State, table_name};
-use crate::store::schema::{self, SchemaFeature};
+use crate::store::schema;
 
 /// The latest copy of one table.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,18 +43,13 @@ pub struct Progress {
     pub is_stopped: bool,
 }
 
-/// Versions 4 and 5 lack `stopped`. It is NULL as well if an older consumer stored the error.
 const SELECT: &str = "
 SELECT table_schema, table_name, state, reason, rows, bytes, rows_total,
        CASE WHEN state = 'copying' AND rows > 0 AND rows_total >= rows
             THEN date_part('epoch', clock_timestamp() - started_at) * (rows_total - rows) / rows
        END,
        snapshot_lsn, requested_at, finished_at, error, failures,
-       CASE WHEN error IS NULL THEN NULL
-            WHEN (to_jsonb(t) ->> 'stopped_request')::uuid = request
-                 AND (to_jsonb(t) ->> 'stopped_failures')::integer = failures
-            THEN (to_jsonb(t) ->> 'stopped')::boolean
-       END
+       error IS NOT NULL AND stopped IS TRUE AS is_stopped
 FROM walbraid.table_sync t WHERE stream = $1";
 
 /// Every table for which a copy was ever requested, ordered by name.
@@ -68,7 +62,7 @@ pub async fn read_unready_progress(sql: &Sql, stream: &str) -> Result<Vec<Progre
     select(sql, stream, "state <> 'ready'").await
 }
 
-/// The number of tables for which a copy was ever requested. The schema must support copies.
+/// The number of tables for which a copy was ever requested.
 pub async fn count_requested(sql: &Sql, stream: &str) -> Result<usize, Failure> {
     let select = "SELECT count(*) FROM walbraid.table_sync WHERE stream = $1";
     let count: i64 = sql.query_one(select, &[&stream]).await?.try_get(0)?;
@@ -76,7 +70,7 @@ pub async fn count_requested(sql: &Sql, stream: &str) -> Result<usize, Failure> 
 }
 
 async fn select(sql: &Sql, stream: &str, condition: &str) -> Result<Vec<Progress>, Failure> {
-    if !schema::supports(sql, SchemaFeature::TableSync).await? {
+    if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
     let select = format!("{SELECT} AND {condition} ORDER BY 1, 2");
@@ -102,31 +96,6 @@ fn progress(sql: &Sql, row: &Row) -> Result<Progress, Failure> {
         finished_at: row.try_get(10)?,
         error: row.try_get(11)?,
         failures: row.try_get::<_, i32>(12)?.unsigned_abs(),
-        is_stopped: is_stopped(row.try_get(13)?, row.try_get(11)?),
+        is_stopped: row.try_get("is_stopped")?,
     })
-}
-
-/// Only an error of release 0.3.0 or earlier is classified by its text.
-fn is_stopped(stored: Option<bool>, error: Option<&str>) -> bool {
-    error.is_some_and(|error| stored.unwrap_or_else(|| is_copy_stopped(error)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_text_decides_whether_a_copy_is_stopped_only_in_an_old_row() {
-        let released = "bad bytes. The copy is stopped until the producer is restarted.";
-        for (stored, error, expected) in [
-            (Some(true), Some("reworded"), true),
-            (Some(false), Some(released), false),
-            (Some(true), None, false),
-            (None, Some(released), true),
-            (None, Some("permission denied"), false),
-            (None, None, false),
-        ] {
-            assert_eq!(is_stopped(stored, error), expected, "{stored:?} {error:?}");
-        }
-    }
 }

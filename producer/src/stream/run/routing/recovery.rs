@@ -23,11 +23,12 @@ use walbraid_schemas::{Lsn, Table, TableRef};
 use super::RoutingState;
 use crate::claim::plan::ClaimPlan;
 use crate::claim::steps::{ClaimPreflight, ClaimSteps, PlacedClaim};
-use crate::config::{Kafka, Publisher};
+use crate::config::Publisher;
 use crate::log::backlog::{self, ClaimedLaneEnd, GroupOffsets, TailReader};
 use crate::log::properties;
 use crate::log::registry::SchemaRegistry;
 use crate::source::keys::KeyCatalog;
+use walbraid_kafka::topic::TopicConfig;
 
 /// How long after the claim the first link waits for the group's offsets.
 const OFFSETS_LIMIT: Duration = Duration::from_millis(150);
@@ -42,7 +43,7 @@ const CONCURRENT_SCHEMA_REQUESTS: usize = 8;
 pub(crate) struct RoutingPlan {
     rules: Rules,
     publisher: Publisher,
-    kafka: Kafka,
+    kafka: TopicConfig,
     /// By lane: the first retained offset.
     first_offsets: Vec<i64>,
     /// `None` before the stream's first claim.
@@ -52,9 +53,8 @@ pub(crate) struct RoutingPlan {
 impl RoutingPlan {
     /// Requests the group's offsets, so that they arrive while the lanes are claimed.
     pub(super) fn new(steps: &ClaimSteps<'_>, plan: &ClaimPlan) -> Self {
-        let (config, routing) = (steps.config, steps.options.routing.as_ref());
-        let group = routing.and_then(|routing| routing.consumer_group.clone());
-        let group = group.unwrap_or_else(|| format!("walbraid.{}", config.stream));
+        let config = steps.config;
+        let group = config.kafka.group_id.clone();
         let windows = plan.survey.windows.iter();
         Self {
             rules: plan.rules.clone(),
@@ -125,7 +125,7 @@ struct RecoveryTask {
     last_link_lsn: Lsn,
     horizon: Lsn,
     publisher: Publisher,
-    kafka: Kafka,
+    kafka: TopicConfig,
     registry: Arc<SchemaRegistry>,
     started: Instant,
     is_needed: CancellationToken,

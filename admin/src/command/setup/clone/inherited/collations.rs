@@ -7,8 +7,8 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 use walbraid_schemas::sql::quote::identifier;
 
-use crate::servers::table_sync::copy_targets::list;
 use crate::servers::session::Session;
+use crate::servers::table_sync::copy_targets::list;
 
 const CHANGED_COLLATIONS: &str = include_str!("collations.sql");
 
