@@ -1,4 +1,4 @@
-//! The making of a [`super::plan::Plan`]: which columns the keys of a mapped table are made of.
+//! Builds a `Plan`: chooses the columns that make up each conflict key of a mapped table.
 
 use std::sync::Arc;
 
@@ -15,7 +15,6 @@ use crate::table::keys::{KeyIndex, KeySource, KeyType, Root};
 use crate::table::lookup::Lookup;
 use crate::table::relation::Relation;
 
-/// A plan in the making.
 pub(crate) struct KeyPlanBuilder<'a> {
     table: &'a Table,
     relation: &'a Relation,
@@ -42,7 +41,8 @@ impl<'a> KeyPlanBuilder<'a> {
         }
     }
 
-    /// The place of a published column of the subscriber, unless the subscriber makes its values.
+    /// The position among the publisher's columns of the subscriber's `column`. `None` if it is not
+    /// published, or is generated on the subscriber.
     fn source(&self, column: usize) -> Option<usize> {
         let fits = |mapped: &MappedColumn| mapped.column == column && mapped.writable;
         self.columns.iter().position(fits)
@@ -59,7 +59,8 @@ impl<'a> KeyPlanBuilder<'a> {
             column: column.column,
             kind,
             key: column.key,
-            // Under FULL such an UPDATE is one of a partition that has a key of its own.
+            // Under REPLICA IDENTITY FULL, an UPDATE without an old tuple comes from a partition
+            // that has its own key.
             stays: match self.table.identity {
                 Identity::Full => column.compared,
                 _ => column.key,
@@ -97,7 +98,8 @@ impl<'a> KeyPlanBuilder<'a> {
             (None, Lookup::Nothing) => {}
             (None, _) => indexes.push(self.whole_row(lookup)),
         }
-        // Rows that are not equal and share a hash must not be taken for one row.
+        // Old values are looked up by the hash of the row key. So that key must be exact, or two
+        // different rows could be mistaken for one.
         let told_apart = unique && indexes.first().is_some_and(|row| row.exact);
         for (place, index) in keys.indexes.iter().enumerate() {
             if Some(place) != found {
@@ -178,8 +180,9 @@ impl<'a> KeyPlanBuilder<'a> {
         }
     }
 
-    /// What finds a row where no unique index does: all that is compared, NULLs alike, in the order
-    /// of names, which is the same in all partitions.
+    /// The row key of a table that has no matching unique index. It consists of the comparable
+    /// lookup columns, and treats NULLs as equal. They are sorted by name, so that the order is the
+    /// same in all partitions.
     fn whole_row(&mut self, lookup: &Lookup) -> PlannedIndex {
         let keys = &self.relation.keys;
         let mut compared: Vec<_> = lookup.columns().iter().collect();
@@ -281,7 +284,8 @@ impl<'a> KeyPlanBuilder<'a> {
     }
 }
 
-/// True if the index has just the columns of the lookup, and says what finds the row.
+/// Whether the index has exactly the lookup's columns, and is neither partial nor an exclusion
+/// constraint.
 fn finds(index: &KeyIndex, lookup: &Lookup) -> bool {
     let columns = lookup.columns();
     let covers = |column: &crate::table::keys::KeyColumn| match column.source {
@@ -292,7 +296,7 @@ fn finds(index: &KeyIndex, lookup: &Lookup) -> bool {
     whole && index.columns.len() == columns.len() && index.columns.iter().all(covers)
 }
 
-/// A value of an index as foreign keys look at it.
+/// A minimal index plan, for hashing the value that a foreign key references.
 fn bare(oid: u32, slots: Vec<usize>) -> PlannedIndex {
     PlannedIndex {
         space: SpaceId(oid),
@@ -311,14 +315,14 @@ fn bare(oid: u32, slots: Vec<usize>) -> PlannedIndex {
     }
 }
 
-/// How both sides of a foreign key hash a value of the referenced column, whatever the publisher's
-/// types are; none if that would depend on them.
+/// The equality that both sides of a foreign key use for the referenced column. `None` if it would
+/// depend on the publisher's types.
 fn simple(key_type: &KeyType) -> Option<EqualityKind> {
     let kind = EqualityKind::of(key_type, PublishedType::ANY)?;
     (!matches!(kind, EqualityKind::Array(_))).then_some(kind)
 }
 
-/// True if the server compares the two as values of the second type.
+/// Whether PostgreSQL compares values of these two types as values of the `referenced` type.
 fn comparable_types(own: &KeyType, referenced: &KeyType) -> bool {
     const FAMILIES: [&[u32]; 2] = [&[20, 21, 23], &[25, 1043]];
     let both = |family: &&[u32]| family.contains(&own.oid) && family.contains(&referenced.oid);

@@ -1,11 +1,11 @@
-//! Where nothing can be said: what the subscriber runs by itself when a change is applied.
+//! Finds the operations that must run alone, mainly because they run user code on the subscriber.
 //!
-//! A trigger or rule that fires in replica mode, and a function called by an expression of the
-//! table, may read and write any row. Nothing can be said of a change that runs one, unless the
-//! user declares the table safe.
+//! A trigger or rule that fires in replica mode, or a function that one of the table's expressions
+//! calls, may read and write any row. The conflict keys of a change that runs one are unknown,
+//! unless the user declares the table safe.
 //!
-//! An UPDATE that takes a row to another partition, or that changes what no UPDATE may name, is
-//! DELETE and INSERT to the subscriber, and fires what these fire.
+//! An UPDATE that moves a row to another partition, or changes a `GENERATED ALWAYS` identity
+//! column, becomes a DELETE and an INSERT on the subscriber, and fires their triggers.
 
 use std::sync::Arc;
 
@@ -17,13 +17,13 @@ use crate::table::keys::{Call, Firing};
 use crate::table::lookup::Lookup;
 use crate::table::relation::{Relation, RelationKind};
 
-/// Places in [`super::plan::Plan::lane`].
+/// The kind of a change. It is the index into `Plan::lane`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FiringOperation {
     Insert,
-    /// An UPDATE without an old tuple: the key is as it was.
+    /// An UPDATE without an old tuple: the key is unchanged.
     Update,
-    /// An UPDATE with one: it may be another.
+    /// An UPDATE with an old tuple: the key may have changed.
     UpdateOfKey,
     Delete,
     Truncate,
@@ -38,7 +38,7 @@ const ALL: [FiringOperation; 5] = [
 ];
 
 impl FiringOperation {
-    /// What the change of a row is, and its table.
+    /// The operation and the table of a row change.
     pub(crate) fn of(change: &Change) -> Option<(Self, u32)> {
         match change {
             Change::Insert { table, .. } => Some((Self::Insert, *table)),
@@ -52,7 +52,7 @@ impl FiringOperation {
     }
 }
 
-/// Why nothing can be said of each operation.
+/// For each operation, the reason that it must run alone, if there is one.
 pub(crate) fn lane(
     relation: &Relation,
     columns: &[MappedColumn],
@@ -88,8 +88,8 @@ pub(crate) fn lane(
     })
 }
 
-/// The operation may be DELETE and INSERT. A key of a partitioned table has the columns that decide
-/// which partition a row is in.
+/// Whether the operation may run as a DELETE and an INSERT. A unique key of a partitioned table
+/// includes the partition key, so a row stays in its partition if that key is unchanged.
 fn moves(
     operation: FiringOperation,
     relation: &Relation,
@@ -118,7 +118,8 @@ fn runs(firing: &Firing, operation: FiringOperation) -> bool {
     }
 }
 
-/// A default runs only where the row brings no value.
+/// Whether the operation calls the function. A default is evaluated only for a column that is not
+/// published.
 fn calls(call: &Call, operation: FiringOperation, columns: &[MappedColumn]) -> bool {
     match (operation, call.default_of) {
         (FiringOperation::Insert, Some(place)) => {

@@ -1,48 +1,46 @@
-//! Old values of unique indexes that the wire does not carry.
+//! Old values of unique indexes that the publisher does not send.
 //!
-//! Under REPLICA IDENTITY DEFAULT an UPDATE or a DELETE does not tell which values of the other
-//! unique indexes it gives up. Whoever implements [`OldValues`] may know: it read the rows from the
-//! subscriber, and is told here, in the order of the log, what each change makes of its row.
+//! Under REPLICA IDENTITY DEFAULT, an UPDATE or DELETE does not report which values it frees in the
+//! table's other unique indexes. An implementation of `OldValues` may know them: it reads the rows
+//! from the subscriber, and is notified of each change in stream order.
 
 use crate::keyplan::touch::SpaceId;
 
-/// Knows what rows held before a change.
+/// A source of the index values that rows had before a change.
 pub trait OldValues {
-    /// What the row holds in those of its unique indexes whose old values are not on the wire. The
-    /// row is named by the space and the hash of its key.
+    /// The row's values in the unique indexes whose old values the publisher does not send. `space`
+    /// and the hash `row_key` identify the row.
     fn old(&mut self, space: SpaceId, row_key: u64) -> Old<'_>;
 
-    /// What a change made of the row.
+    /// Records the row's values after a change.
     fn write(&mut self, space: SpaceId, row_key: u64, new: NewRow<'_>);
 
-    /// A change may have made anything of any row (a TRUNCATE, a trigger, a cascade): what was read
-    /// before this transaction's commit says nothing any more.
+    /// Invalidates everything that was read before this transaction's commit, because a TRUNCATE, a
+    /// trigger or a cascade may have changed any row.
     fn forget(&mut self);
 }
 
-/// What a row held. The order of hashes is that of the indexes that need it.
+/// A row's index values before a change, in the order of the indexes that need old values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Old<'a> {
-    /// Nobody knows.
     Unknown,
-    /// There is no such row: a change of it gives up nothing.
+    /// The row does not exist, so a change to it frees no value.
     Gone,
-    /// A hash for each index; none where the row has no value that others could collide with.
+    /// One hash for each index. `None` if the row has no value there that could conflict.
     Hashes(&'a [Option<u64>]),
 }
 
-/// What a row holds now.
+/// A row's index values after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewRow<'a> {
-    /// It cannot be said.
     Unknown,
-    /// There is no such row any more.
+    /// The row no longer exists.
     Gone,
-    /// A hash for each index; none where the row has no value that others could collide with.
+    /// One hash for each index. `None` if the row has no value there that could conflict.
     Hashes(&'a [Option<u64>]),
 }
 
-/// Knows nothing: tables with such indexes are serial where a value may have been given up.
+/// Knows no old values, so every change that may free one serializes its index.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoOldValues;
 

@@ -1,4 +1,4 @@
-//! The values of a row that keys are made of: one pass over the row.
+//! Extracts the column values that conflict keys need, in one pass over a row.
 
 use walbraid_schemas::row::{Reader, Value};
 use walbraid_schemas::table::Table;
@@ -8,18 +8,16 @@ use super::plan::KeySlot;
 /// The value of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlotValue {
-    /// Its hash.
+    /// The value's hash, or 0 if the slot has no `EqualityKind`.
     Known(u64),
-    /// NULL.
     Null,
-    /// It did not change, and is not on the wire.
+    /// An unchanged TOASTed value, which the publisher does not send.
     Same,
-    /// It may be anything.
+    /// A value that was not sent or cannot be hashed. It may equal any value.
     Unknown,
 }
 
 impl SlotValue {
-    /// What a value is to a slot.
     #[inline]
     pub(crate) fn of(value: Value<'_>, slot: &KeySlot, text: &mut Vec<u8>) -> Self {
         match (value, &slot.kind) {
@@ -38,19 +36,19 @@ impl SlotValue {
 /// The value that a row has in an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IndexValue {
-    /// Its key.
+    /// The conflict key of the value.
     Hash(u64),
-    /// None that could collide with another's.
+    /// The row cannot conflict in this index, because the value contains a NULL.
     Nothing,
-    /// It may be any.
+    /// The value may equal any other.
     Unknown,
 }
 
-/// The row is not one of its table.
+/// The row does not match its table definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnreadableRow;
 
-/// Fills `parts` with the values of the slots, which stand in the order of the row.
+/// Fills `parts` with the values of `slots`, which must be in the row's column order.
 #[inline]
 pub(crate) fn read(
     table: &Table,

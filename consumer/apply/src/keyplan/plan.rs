@@ -1,13 +1,13 @@
-//! What is touched by changes of one mapped table, worked out once.
+//! The precomputed plan that derives conflict keys from the changes of one mapped table.
 //!
-//! A [`Plan`] belongs to one [`crate::mapping::Mapped`] and never changes. Its **slots** are the
-//! published columns whose values are needed, each with the way it is compared; its **indexes**
-//! name the slots that their keys are made of. The row key, by which the publisher's identity finds
-//! a row, is one more index: the same one as the subscriber's unique index where there is one, so
-//! that whoever finds a row and whoever takes its key touch the same key.
+//! A `Plan` belongs to one `Mapped` and never changes. Its **slots** are the published columns
+//! whose values are needed, each with its equality. Its **indexes** list the slots that make up
+//! their keys. The row key, which identifies a row by the publisher's replica identity, is one more
+//! index. If the subscriber has a matching unique index, the two are the same entry. A change that
+//! looks up a row and one that inserts its key then touch the same conflict key.
 //!
-//! Where a part of an index cannot be hashed, the index is hashed without it: more values are alike
-//! than need be. Where nothing is left, all are, and the index is serial.
+//! An index column that cannot be hashed is left out, which only causes extra conflicts. If no
+//! column is left, all values conflict and the index is serial.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -26,22 +26,22 @@ use crate::table::keys::{Keys, Root};
 use crate::table::lookup::Lookup;
 use crate::table::relation::Relation;
 
-/// What a number is the digest of; seeds of different kinds never meet.
+/// The kind of thing that is hashed. Seeds of different kinds are always distinct.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DigestSeed {
     /// A table as a whole.
     Table = 1,
     /// A value of an index.
     Value,
-    /// A row that no index finds.
+    /// A row that is not identified by a unique index.
     Row,
-    /// That some value of an index was given up.
+    /// The freeing of an unknown value of an index.
     Freed,
-    /// A value of an index that foreign keys look at.
+    /// An index value that foreign keys reference.
     Referenced,
-    /// That some reference to an index was given up.
+    /// The removal of a reference to an unknown value of an index.
     Released,
-    /// The next number that the subscriber gives to a row of a table.
+    /// The sequence with which the subscriber numbers a table's rows.
     Number,
 }
 
@@ -49,12 +49,12 @@ pub(crate) fn seed(sort: DigestSeed, oid: u32) -> u64 {
     (sort as u64) << 32 | u64::from(oid)
 }
 
-/// A key that stands for all there is of its sort.
+/// The one key that represents a whole table or index for this kind of seed.
 pub(crate) fn whole(sort: DigestSeed, oid: u32) -> u64 {
     KeyDigest::new(seed(sort, oid)).finish()
 }
 
-/// The key of a table, and its name.
+/// The conflict key of a whole table, and the table's space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TableKey {
     pub(crate) key: u64,
@@ -73,65 +73,65 @@ impl TableKey {
 /// A published column whose value is needed.
 #[derive(Debug)]
 pub(crate) struct KeySlot {
-    /// Place in the publisher's columns.
+    /// Position among the publisher's columns.
     pub(crate) source: usize,
-    /// Place in the subscriber's columns.
+    /// Position among the subscriber's columns.
     pub(crate) column: usize,
-    /// How it is compared; none if all values are alike.
+    /// How values are compared. `None` if all are treated as equal.
     pub(crate) kind: Option<EqualityKind>,
-    /// Part of the publisher's identity: its old value is always known.
+    /// The column is in the publisher's replica identity, so its old value is always known.
     pub(crate) key: bool,
-    /// An UPDATE without an old tuple left it as it was.
+    /// An UPDATE without an old tuple has not changed the column.
     pub(crate) stays: bool,
 }
 
-/// An index, or what finds a row where there is none.
+/// A unique index or exclusion constraint, or the row key of a table without a matching index.
 #[derive(Debug)]
 pub(crate) struct PlannedIndex {
     pub(crate) space: SpaceId,
     pub(crate) seed: u64,
     pub(crate) freed: u64,
     pub(crate) slots: Vec<usize>,
-    /// Some slot is hashed.
+    /// At least one slot is hashed.
     pub(crate) hashed: bool,
-    /// Values with the same hash are equal, and nothing but the slots decides.
+    /// Values with the same canonical form are equal, and only the slots determine a conflict.
     pub(crate) exact: bool,
-    /// Nothing but the slots decides, though some may not be hashed: if none of them changes, the
-    /// row keeps its value.
+    /// Only the slots determine the index value, though some may not be hashed. If none of them
+    /// changes, the row keeps its value.
     pub(crate) plain: bool,
     pub(crate) nulls_distinct: bool,
-    /// It finds the rows of the publisher's changes.
+    /// This index is the row key.
     pub(crate) row: bool,
-    /// Its old values are not on the wire: they are asked for.
+    /// The publisher does not send this index's old values, so they are requested from `OldValues`.
     pub(crate) wanted: bool,
-    /// Siblings of the relation do not have it.
+    /// The index belongs to a partition, and sibling partitions do not have it.
     pub(crate) branch: bool,
     pub(crate) serial: Option<SerialReason>,
     pub(crate) referenced: Option<ReferencedIndex>,
 }
 
-/// What foreign keys that are checked do with an index.
+/// An index that is referenced by foreign keys that are checked in replica mode.
 #[derive(Debug)]
 pub(crate) struct ReferencedIndex {
     pub(crate) space: SpaceId,
     pub(crate) seed: u64,
     pub(crate) released: u64,
-    /// The value as both sides have it, whatever the publisher's types are.
+    /// Hashes the referenced value as both sides do, regardless of the publisher's types.
     pub(crate) value: Box<PlannedIndex>,
-    /// Both sides can tell which value is meant.
+    /// Every column of the referenced value can be hashed.
     pub(crate) comparable: bool,
     pub(crate) reason: SerialReason,
-    /// Tables whose rows change with the key.
+    /// The tables whose rows a referential action changes when the key changes.
     pub(crate) cascades: Vec<TableKey>,
     pub(crate) cascade_reason: SerialReason,
 }
 
-/// A foreign key that is checked.
+/// A foreign key that is checked in replica mode.
 #[derive(Debug)]
 pub(crate) struct CheckedForeignKey {
     pub(crate) space: SpaceId,
     pub(crate) table: TableKey,
-    /// The value as the referenced index has it.
+    /// Hashes the referencing columns as a value of the referenced index.
     pub(crate) value: PlannedIndex,
     pub(crate) seed: u64,
     pub(crate) released: u64,
@@ -139,34 +139,35 @@ pub(crate) struct CheckedForeignKey {
     pub(crate) reason: SerialReason,
 }
 
-/// What a signature is of.
+/// What a signature describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SignatureSubject {
-    /// The rows of a topmost table.
+    /// The row key of a partition root, and the indexes whose old values are requested.
     Rows(u32),
-    /// The keys of a relation.
+    /// All indexes of a relation.
     Keys(u32),
-    /// The topmost table of a relation.
+    /// Which table is a relation's partition root.
     Root(u32),
 }
 
-/// What is touched by changes of one mapped table.
+/// Derives conflict keys from the changes of one mapped table.
 #[derive(Debug)]
 pub struct Plan {
     pub(crate) table: TableKey,
-    /// How rows are found and what is asked of them, by topmost table; how all keys are made, by
-    /// the relation itself, for its siblings may have indexes of their own; which table is topmost.
+    /// Hashes that reveal a changed table definition. `Keys` is for the relation itself, not for
+    /// its root, because sibling partitions may have their own indexes.
     pub(crate) signatures: [(SignatureSubject, u64); 3],
     pub(crate) slots: Vec<KeySlot>,
-    /// The one that finds rows comes first.
+    /// The row key, if there is one, comes first.
     pub(crate) indexes: Vec<PlannedIndex>,
     pub(crate) parents: Vec<CheckedForeignKey>,
     pub(crate) truncates: Vec<TableKey>,
-    /// Why nothing can be said of each [`FiringOperation`]. Most tables have no reason.
+    /// For each `FiringOperation`, the reason that it runs alone. Most tables have none.
     lane: [Option<Box<SerialReason>>; 5],
-    /// Some old values are not on the wire.
+    /// At least one index needs old values from `OldValues`.
     pub(crate) asks: bool,
-    /// The key that INSERTs share where the subscriber numbers the rows, and why.
+    /// The key that all INSERTs share if a sequence on the subscriber numbers the rows, and the
+    /// reason to report.
     pub(crate) numbers: Option<Box<(u64, SerialReason)>>,
     names: Vec<(SpaceId, Arc<str>)>,
 }
@@ -212,7 +213,7 @@ impl Plan {
         plan.indexes.shrink_to_fit();
         plan.names.shrink_to_fit();
         let SpaceId(root) = plan.table.space;
-        // What only one branch has, no row of another branch is found by or asked for.
+        // Leave out a partition's own indexes, which the rows of its siblings do not use.
         let rows = |index: &PlannedIndex| (index.row || index.wanted) && !index.branch;
         plan.signatures = [
             (SignatureSubject::Rows(root), plan.sign(relation, rows)),
@@ -225,7 +226,7 @@ impl Plan {
         plan
     }
 
-    /// Slots in the order of the row, so that one pass fills them.
+    /// Sorts the slots into column order, so that one pass over a row fills them.
     fn sort_slots(&mut self) {
         let mut order: Vec<usize> = (0..self.slots.len()).collect();
         order.sort_by_key(|&slot| self.slots[slot].source);
@@ -244,7 +245,8 @@ impl Plan {
         }
     }
 
-    /// Two plans of a table with the same signature make the same keys of the same row.
+    /// Hashes the definitions of the indexes that `of` selects. Two plans of a table with the same
+    /// signature derive the same keys from the same row.
     fn sign(&self, relation: &Relation, of: impl Fn(&PlannedIndex) -> bool) -> u64 {
         let mut text = String::new();
         for index in self.indexes.iter().filter(|index| of(index)) {
@@ -260,18 +262,18 @@ impl Plan {
         digest.finish()
     }
 
-    /// `schema.table` or `schema.table (index)`.
+    /// The name of a space: `schema.table` or `schema.table (index)`.
     pub fn name(&self, space: SpaceId) -> Option<&Arc<str>> {
         let named = self.names.iter().find(|(known, _)| *known == space);
         named.map(|(_, name)| name)
     }
 
-    /// The table whose changes are planned.
+    /// The space of the planned table, or of its root if it is a partition.
     pub(crate) fn table(&self) -> SpaceId {
         self.table.space
     }
 
-    /// The table that a space of this plan is of: the space itself, or the table of an index.
+    /// The table of a space: the space itself, or the table that owns the index.
     pub(crate) fn table_of(&self, space: SpaceId) -> SpaceId {
         let own = self.indexes.iter().any(|index| index.space == space);
         let parent = || self.parents.iter().find(|parent| parent.space == space);
@@ -281,17 +283,17 @@ impl Plan {
         }
     }
 
-    /// The index that finds rows.
+    /// The row key.
     pub(crate) fn row(&self) -> Option<&PlannedIndex> {
         self.indexes.first().filter(|index| index.row)
     }
 
-    /// True if old values of the table's rows are asked for.
+    /// Whether any index needs old values from `OldValues`.
     pub(crate) fn asks(&self) -> bool {
         self.asks
     }
 
-    /// Why indexes of the table are serial, for all changes of it.
+    /// The indexes that are serial for every change of the table, each with its reason.
     pub fn serial(&self) -> impl Iterator<Item = (SpaceId, &SerialReason)> {
         let indexes = self.indexes.iter();
         indexes.filter_map(|index| Some((index.space, index.serial.as_ref()?)))
@@ -309,8 +311,9 @@ impl Plan {
     }
 }
 
-/// Who reads the rows by a number of the subscriber's own misses one that commits behind a higher
-/// number: so the INSERTs of such a table run in the order of the log.
+/// The key that makes a table's INSERTs run in stream order, if a sequence on the subscriber
+/// numbers its rows. A reader that polls by that number would otherwise miss a row that commits
+/// after one with a higher number.
 fn numbers(
     relation: &Relation,
     columns: &[MappedColumn],
@@ -333,7 +336,7 @@ fn others(keys: &Keys) -> impl Iterator<Item = &Root> {
 }
 
 impl PlannedIndex {
-    /// The value that a row with these parts has in the index.
+    /// The index value of a row whose slots have the values `parts`.
     #[inline]
     pub(crate) fn held(&self, parts: &[SlotValue], slots: &[KeySlot]) -> IndexValue {
         if !self.hashed {

@@ -1,6 +1,7 @@
-//! Why something is serial, and what would mend it.
+//! The reasons for applying changes serially, and their remedies.
 //!
-//! The names are stable: metrics and `explain` carry them. No value of a row is ever part of one.
+//! The names are stable, because metrics and `explain` report them. A reason never contains row
+//! data.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,23 +13,23 @@ pub enum SerialReason {
     Unmapped,
     /// A row of the transaction cannot be read.
     Undecodable,
-    /// The publisher sends nothing that a row could be found by.
+    /// The publisher sends no columns that identify a row.
     NoIdentity,
-    /// None of the columns by which rows are found can be compared here.
+    /// None of the columns that identify a row can be hashed.
     NoKey,
-    /// The equality of a column's type, operator class or collation cannot be mirrored here.
+    /// The equality of a column's type, operator class or collation cannot be reproduced.
     IncomparableKey {
         /// The column.
         column: Arc<str>,
         /// Its type.
         type_name: Arc<str>,
     },
-    /// The index is made of an expression.
+    /// The index is on an expression.
     Expression {
         /// The index.
         index: Arc<str>,
     },
-    /// The values of an index that more than equality decides about.
+    /// An exclusion constraint has no column that can be hashed for equality.
     Exclusion {
         /// The constraint.
         constraint: Arc<str>,
@@ -38,17 +39,18 @@ pub enum SerialReason {
         /// The column.
         column: Arc<str>,
     },
-    /// A value was given up that is neither on the wire nor known from the subscriber.
+    /// A change freed an index value that was neither sent by the publisher nor read from the
+    /// subscriber.
     UnknownOldValue {
         /// Values of the index can be read from the subscriber.
         readable: bool,
     },
-    /// A value was taken that is not on the wire: a toasted column that did not change, or a text
-    /// that is none of the subscriber's type.
+    /// A change wrote an unknown index value: an unchanged TOASTed column, or text that is not
+    /// canonical for the subscriber's type.
     UnknownNewValue,
     /// A trigger or rule fires in replica mode.
     Trigger {
-        /// Its name.
+        /// The name of the trigger or rule.
         name: Arc<str>,
     },
     /// A check, index, generated column or default calls a function that may read other tables.
@@ -56,15 +58,15 @@ pub enum SerialReason {
         /// The function.
         function: Arc<str>,
     },
-    /// Row level security applies to the role that applies.
+    /// Row-level security applies to the consumer's role.
     RowSecurity,
     /// A foreign key that is checked in replica mode changes the rows that reference a row.
     ForeignKeyAction {
         /// The constraint.
         constraint: Arc<str>,
     },
-    /// A foreign key that is checked in replica mode, between columns that cannot be compared
-    /// here, or from a column that is not published.
+    /// A foreign key that is checked in replica mode has columns that cannot be compared or are not
+    /// published.
     ForeignKey {
         /// The constraint.
         constraint: Arc<str>,
@@ -74,25 +76,25 @@ pub enum SerialReason {
         /// The column.
         column: Arc<str>,
     },
-    /// The first change under another shape of the table waits for those under the shape before.
+    /// The first change under a new table definition waits for the changes under the previous one.
     ShapeChanged,
-    /// The transaction is larger than what one connection may have before it: it touches its
-    /// tables as a whole.
+    /// The transaction is too large to track by row. It conflicts on whole tables, or is a barrier
+    /// if its end has not been read yet.
     Large,
-    /// As many keys are known of unfinished transactions as may be.
+    /// The limit on the tracked keys of unfinished transactions is reached.
     KeysLimit,
 }
 
-/// What helps where old values are read and were not there when they were needed.
+/// The remedy if old values are read from the subscriber, but were not available in time.
 const TOO_LATE: &str = "Old values arrived too late or could not be read: fix any failed read in \
      the consumer's log, make sure that the subscriber responds within a second";
 
-/// What helps where old values of an index are not read.
+/// The remedy if the old values of an index cannot be read.
 const UNREADABLE: &str = "Old values of this index are not read, because the index or the row \
      key cannot be compared exactly: use a column type that can";
 
 impl SerialReason {
-    /// Its name.
+    /// The name in metrics and `explain`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Unmapped => "unmapped",
@@ -117,8 +119,7 @@ impl SerialReason {
         }
     }
 
-    /// The change that would mend it, in sentences. `resolver`: old values are read from the
-    /// subscriber where they can be.
+    /// Describes how to remove this reason. `resolver` is the setting `consumer.resolver`.
     pub fn remedy(&self, resolver: bool) -> String {
         const SAFE: &str = "or list the table in parallel_safe if it touches no other row.";
         match self {

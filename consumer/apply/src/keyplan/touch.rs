@@ -5,42 +5,39 @@ use crate::keyplan::reason::SerialReason;
 /// How a unit uses a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Access {
-    /// Waits for the last writer, and for all that read or freed since.
+    /// Waits for the last writer, and for every unit that has read or freed the key since.
     Write,
-    /// Waits for the last writer only; writers wait for it.
+    /// Waits only for the last writer. Later writers wait for this unit.
     Read,
-    /// Gives up a value of an index that is not known; waits for nobody. Whoever takes a value, or
-    /// writes this key, waits for it.
+    /// Frees an unknown value of an index, and waits for no unit. Later units that take or write
+    /// this key wait for this one.
     Free,
-    /// Takes a value of an index: waits for all that freed before, and for the last writer; nobody
-    /// waits for it through this key.
+    /// Takes a value of an index. Waits for the last writer and for earlier units that freed a
+    /// value. No unit waits for this one through this key.
     Take,
 }
 
-/// Which key of which table: the oid of an index, or of a table. For people, and for
-/// `OldValues`; it is part of the key's number already.
+/// The OID of the index or table that a key belongs to. It is used for reports and by `OldValues`.
+/// The key's hash already includes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SpaceId(pub u32);
 
-/// A key that is touched.
+/// One use of a conflict key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Touch {
-    /// The key.
     pub key: u64,
-    /// How it is used.
     pub access: Access,
-    /// What it is a key of.
     pub space: SpaceId,
 }
 
-/// How much the touches say.
+/// Whether a unit's touches describe all its conflicts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Scope {
-    /// The touches are all there is.
+    /// The touches are complete.
     #[default]
     Keys,
-    /// Nothing can be said: the unit runs alone, as the head.
+    /// The keys are unknown, so the unit runs alone, once it is the oldest unfinished unit.
     Lane(SerialReason),
-    /// Everything before it commits first, and everything behind it waits.
+    /// All earlier units commit first, and all later units wait.
     Barrier,
 }

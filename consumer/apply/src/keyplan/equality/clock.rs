@@ -1,34 +1,33 @@
-//! Canonical forms of dates, times and intervals in PostgreSQL's text.
+//! Canonical forms of dates, times and intervals in PostgreSQL's text format.
 //!
-//! But for intervals, equal values are written alike; the functions check that the text is just
-//! what the type's output function writes, and give it back.
+//! Except for intervals, equal values have identical text. So the functions only check that the
+//! text is exactly what the type's output function writes, and return it.
 
 use walbraid_schemas::text::temporal::{DAY_US, TemporalCursor, is_infinite};
 
 use super::digest::KeyDigest;
 
-/// How a clock's time is written.
+/// The text format of a time or timestamp column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClockFormat {
-    /// Digits of a second that the column keeps.
+    /// The column's precision, in fractional digits of a second.
     pub(crate) digits_max: usize,
-    /// Its zone.
     pub(crate) zone: ZoneFormat,
 }
 
-/// The zone of a time.
+/// How the time zone is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ZoneFormat {
-    /// None is written.
+    /// The type has no time zone.
     None,
     /// Always `+00`.
     Utc,
-    /// Part of the value: two times at the same moment in other zones are not equal.
+    /// The offset is part of the value: the same instant in two zones is two different values.
     Any,
 }
 
 impl ClockFormat {
-    /// Takes the zone that follows a time, and checks the spelling of the whole.
+    /// Consumes the zone after a time, and checks that the whole text is canonical.
     fn take_zone(self, cursor: &mut TemporalCursor<'_>) -> Option<()> {
         let fits = match self.zone {
             ZoneFormat::None => true,
@@ -39,7 +38,7 @@ impl ClockFormat {
     }
 }
 
-/// A date as it is written.
+/// Returns `text` if it is a canonical date.
 pub(crate) fn date(text: &[u8]) -> Option<&[u8]> {
     if is_infinite(text) {
         return Some(text);
@@ -50,7 +49,7 @@ pub(crate) fn date(text: &[u8]) -> Option<&[u8]> {
     })
 }
 
-/// A time as it is written.
+/// Returns `text` if it is a canonical time of day.
 pub(crate) fn time_of_day(text: &[u8], clock: ClockFormat) -> Option<&[u8]> {
     TemporalCursor::parse_all(text, |cursor| {
         cursor.take_time_of_day()?;
@@ -58,7 +57,7 @@ pub(crate) fn time_of_day(text: &[u8], clock: ClockFormat) -> Option<&[u8]> {
     })
 }
 
-/// A timestamp as it is written.
+/// Returns `text` if it is a canonical timestamp.
 pub(crate) fn timestamp(text: &[u8], clock: ClockFormat) -> Option<&[u8]> {
     if is_infinite(text) {
         return Some(text);
@@ -69,7 +68,7 @@ pub(crate) fn timestamp(text: &[u8], clock: ClockFormat) -> Option<&[u8]> {
     })
 }
 
-/// An interval: microseconds, a month taken for 30 days and a day for 24 hours.
+/// Hashes an interval as microseconds, counting a month as 30 days and a day as 24 hours.
 pub(crate) fn interval(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     if is_infinite(text) {
         digest.word(text.len() as u64);

@@ -1,33 +1,31 @@
-//! Numbers of 64 bits made of bytes.
+//! The 64-bit hash function of conflict keys.
 //!
-//! Multiply and fold, eight bytes a step. Written out here because it is twenty lines, needs no
-//! random state, and gives the same number in every run, so that a recorded window can be compared
-//! with another. It does not have to resist anyone: two values that are made to collide only wait
-//! for each other.
+//! It multiplies and folds eight bytes at a time. It has no random state and gives the same hash in
+//! every run, so that two recorded windows can be compared. It need not resist attacks: a collision
+//! only makes one transaction wait for another.
 
 const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
 const STEP: u64 = 0xd6e8_feb8_6659_fd93;
 const LAST: u64 = 0xa076_1d64_78bd_642f;
 
-/// A number in the making. What is put in is not told apart by length: fields of various length
-/// carry theirs ([`KeyDigest::bytes`] does).
+/// An incremental hash. Inputs are not delimited, so a variable-length field must include its
+/// length, as `bytes` does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyDigest(u64);
 
 impl KeyDigest {
-    /// Starts with a number that tells what it is a digest of.
+    /// Starts a hash. `seed` identifies what is being hashed.
     #[inline]
     pub(crate) fn new(seed: u64) -> Self {
         Self(fold(seed ^ FIRST, STEP))
     }
 
-    /// Adds a number.
     #[inline]
     pub(crate) fn word(&mut self, word: u64) {
         self.0 = fold(self.0 ^ word, STEP).wrapping_add(FIRST);
     }
 
-    /// Adds bytes, and how many they are.
+    /// Adds the bytes and their length.
     #[inline]
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         let (words, tail) = bytes.as_chunks::<8>();
@@ -40,14 +38,13 @@ impl KeyDigest {
         self.word(bytes.len() as u64);
     }
 
-    /// The number.
     #[inline]
     pub(crate) fn finish(self) -> u64 {
         fold(self.0 ^ LAST, FIRST)
     }
 }
 
-/// The halves of the product, folded.
+/// The XOR of the two halves of the 128-bit product.
 #[inline]
 fn fold(left: u64, right: u64) -> u64 {
     let product = u128::from(left) * u128::from(right);
@@ -79,7 +76,7 @@ mod tests {
         }
     }
 
-    /// Neighbouring numbers must differ in their low bits too: a hash table uses those.
+    /// Hashes of consecutive numbers must differ in their low bits too, which a hash table uses.
     #[test]
     fn low_bits_are_spread() {
         let mut count = [0_u32; 256];

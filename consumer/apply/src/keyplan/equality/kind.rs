@@ -1,13 +1,14 @@
-//! The equality of a type, as far as it can be mirrored: values that are equal to the database get
-//! the same number.
+//! Reproduces the equality of PostgreSQL's types: values that the database considers equal get the
+//! same hash.
 //!
-//! A value comes as the log carries it, or as text that PostgreSQL wrote under the pinned settings
-//! (`TimeZone` UTC, `DateStyle` ISO, `IntervalStyle` postgres, `lc_monetary` C). The publisher's
-//! type need not be the subscriber's, so the forms are strict: a text that is not just what the
-//! subscriber's own type would write is no value here (`None`), and whoever asked must then take
-//! the value for any value at all.
+//! A value is either typed, as in the topic, or text that PostgreSQL wrote under the pinned
+//! settings (`TimeZone` UTC, `DateStyle` ISO, `IntervalStyle` postgres, `lc_monetary` C). The
+//! publisher's type may differ from the subscriber's, so parsing is strict. Text that the
+//! subscriber's type would not output has no hash (`None`), and the caller must assume that it can
+//! equal any value.
 //!
-//! A type that cannot be mirrored has no [`EqualityKind`]: all its values are taken for equal.
+//! A type whose equality cannot be reproduced has no `EqualityKind`, and all its values are treated
+//! as equal.
 
 use walbraid_schemas::row::Value;
 use walbraid_schemas::text::{parse_float4, parse_float8};
@@ -20,74 +21,61 @@ use walbraid_schemas::text::number;
 /// How values of a type are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EqualityKind {
-    /// Booleans.
     Bool,
     /// Integers of any width.
     Int,
-    /// Unsigned decimals: oid, xid8.
+    /// Unsigned integers: `oid` and `xid8`.
     Unsigned,
     /// `real`.
     Float4,
     /// `double precision`.
     Float8,
-    /// Numerics of at most so many decimal places.
+    /// `numeric`, with the column's scale if it has one.
     Numeric(Option<i32>),
-    /// Text, byte by byte: text, enum labels.
+    /// Compared byte by byte: `text` and enum labels.
     Text,
-    /// Text whose spaces at the end do not count: char(n).
+    /// `char(n)`, which ignores trailing spaces.
     Padded,
-    /// Text whose spaces at the end may be cut off on the way in: varchar(n) of another length than
-    /// the publisher's.
+    /// `varchar(n)` whose input may lose trailing spaces, because the publisher's column allows
+    /// longer values.
     Trimmed,
-    /// Text without regard to case.
+    /// Case-insensitive text.
     Folded,
     /// `name`: at most 63 bytes.
     Name,
     /// `"char"`.
     Char,
-    /// Bytes.
     Bytea,
-    /// Calendar dates.
     Date,
-    /// Times of day.
     Time(clock::ClockFormat),
-    /// Timestamps.
     Timestamp(clock::ClockFormat),
     /// Intervals: a month has 30 days, a day 24 hours.
     Interval,
-    /// UUIDs.
     Uuid,
     /// inet and cidr.
     Inet,
-    /// MAC addresses of so many bytes.
+    /// MAC addresses, with their length in bytes.
     Mac(usize),
     /// Bit strings.
     Bit,
-    /// Money.
     Money,
     /// WAL positions.
     Lsn,
-    /// jsonb.
     Jsonb,
-    /// Arrays.
     Array(Box<EqualityKind>),
-    /// Ranges.
     Range(Box<EqualityKind>),
-    /// Multiranges.
     Multirange(Box<EqualityKind>),
 }
 
 /// The publisher's type of a column.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PublishedType<'a> {
-    /// As the log has it: `pg_catalog.int4`.
+    /// The qualified name from the topic, such as `pg_catalog.int4`.
     pub(crate) type_name: &'a str,
-    /// Its modifier.
     pub(crate) modifier: i32,
 }
 
 impl PublishedType<'_> {
-    /// Any type at all.
     pub(crate) const ANY: Self = Self {
         type_name: "",
         modifier: -1,
@@ -95,8 +83,8 @@ impl PublishedType<'_> {
 }
 
 impl EqualityKind {
-    /// How values of that type are compared that come from a column of the publisher's type; none
-    /// if it cannot be mirrored.
+    /// The equality of `key_type` for values that come from a column of the `published` type.
+    /// `None` if it cannot be reproduced.
     pub(crate) fn of(key_type: &KeyType, published: PublishedType<'_>) -> Option<Self> {
         if !key_type.stock_equality || !key_type.deterministic {
             return None;
@@ -118,7 +106,8 @@ impl EqualityKind {
             }
             TypeForm::Base => Self::base(key_type.oid, key_type.modifier)?,
         };
-        // Their text has several forms for one value, and only the type itself writes the one.
+        // A jsonb or range value has several spellings. Its text is normalized only if the
+        // publisher's column has the same type.
         let same = |name: &str| published.type_name.strip_prefix("pg_catalog.") == Some(name);
         let uncut = same("varchar") && (4..=key_type.modifier).contains(&published.modifier);
         match kind {
@@ -178,7 +167,7 @@ impl EqualityKind {
         })
     }
 
-    /// True if values that get the same number are equal.
+    /// Whether only equal values have the same canonical form.
     pub(crate) fn exact(&self) -> bool {
         match self {
             Self::Trimmed | Self::Folded => false,
@@ -187,7 +176,7 @@ impl EqualityKind {
         }
     }
 
-    /// The number of a value that is neither NULL nor absent; `None` where it may be any value.
+    /// Hashes a value that is neither NULL nor absent. `None` means that it may equal any value.
     #[inline]
     pub(crate) fn digest(&self, value: Value<'_>, scratch: &mut Vec<u8>) -> Option<u64> {
         let mut digest = KeyDigest::new(0);
@@ -206,7 +195,7 @@ impl EqualityKind {
         Some(digest.finish())
     }
 
-    /// Adds a value in PostgreSQL's text form. What is added ends by itself.
+    /// Hashes a value in PostgreSQL's text format. The hashed form is self-delimiting.
     pub(crate) fn text(&self, text: &[u8], digest: &mut KeyDigest) -> Option<()> {
         match self {
             Self::Text => digest.bytes(text),
@@ -244,12 +233,13 @@ impl EqualityKind {
     }
 }
 
-/// The scale of a numeric's modifier; signed from 15 on, and never beyond what 14 allows.
+/// The scale in a `numeric` type modifier. It is a signed 11-bit field since PostgreSQL 15, and
+/// every scale that 14 allows fits in it.
 fn scale(modifier: i32) -> i32 {
     (((modifier - 4) & 0x7ff) ^ 1024) - 1024
 }
 
-/// -0 is 0, and all NaN are one.
+/// Hashes a float so that -0 equals 0 and all NaNs are equal.
 fn float(value: f64, digest: &mut KeyDigest) {
     let value = if value.is_nan() {
         f64::NAN
@@ -259,7 +249,7 @@ fn float(value: f64, digest: &mut KeyDigest) {
     digest.word(value.to_bits());
 }
 
-/// The text that is sent to the subscriber for a typed value whose column there has another type.
+/// Writes the text that the subscriber receives for a typed value if its column has another type.
 pub(crate) fn render(value: Value<'_>, out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     match value {
@@ -278,8 +268,8 @@ pub(crate) fn render(value: Value<'_>, out: &mut Vec<u8>) -> Option<()> {
 mod tests {
     use super::*;
 
-    /// Texts with `~` between them are equal, those with a space are not, and those behind `!` may
-    /// be any value.
+    /// In `texts`, `~` joins equal values and a space separates unequal ones. A value after `!` has
+    /// no hash, and `_` stands for a space.
     fn check(key_type: &KeyType, published: &str, texts: &str) {
         let published = PublishedType {
             type_name: published,
@@ -420,7 +410,7 @@ mod tests {
         check(&json, "pg_catalog.jsonb", jsons);
     }
 
-    /// However some locale takes case, equal values get one number.
+    /// Values that are equal under any locale's case folding get the same hash.
     #[test]
     fn text_without_regard_to_case() {
         let citext = KeyType {

@@ -1,7 +1,7 @@
-//! Canonical forms of values that hold other values: arrays, ranges, multiranges, jsonb.
+//! Canonical forms of container values: arrays, ranges, multiranges and jsonb.
 //!
-//! As strict as [`super::scalar`]: the form is that of the type's own output function. Quotes are
-//! taken off, so that how a value had to be quoted does not matter.
+//! As in `scalar`, only the format of the type's output function is accepted. Quotes are removed,
+//! so quoting does not affect the hash.
 
 use walbraid_schemas::text::escape::{ElementToken, take_element};
 
@@ -13,11 +13,12 @@ const NULL: u64 = 1;
 const VALUE: u64 = 2;
 const INFINITE: u64 = 3;
 
-/// `{1,NULL,"x"}`, `[0:1]={…}`: equal if lower bounds, lengths and elements are.
+/// Hashes an array such as `{1,NULL,"x"}` or `[0:1]={…}`. Arrays are equal if their lower bounds,
+/// lengths and elements are.
 pub(crate) fn array(text: &[u8], element: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let mut rest = bounds(text, digest)?;
     let (mut depth, mut buffer) = (0_usize, Vec::new());
-    // What stands before: a brace, a comma, or an element, which is written as a quote.
+    // The previous token: a brace, a comma, or `"` for an element.
     let mut before = b',';
     loop {
         let (&byte, tail) = rest.split_first()?;
@@ -47,7 +48,8 @@ pub(crate) fn array(text: &[u8], element: &EqualityKind, digest: &mut KeyDigest)
     }
 }
 
-/// Takes `[0:1][3:4]=` off, which stands there only if not all lower bounds are 1.
+/// Hashes and strips a prefix such as `[0:1][3:4]=`. PostgreSQL writes it only if a lower bound is
+/// not 1.
 fn bounds<'a>(text: &'a [u8], digest: &mut KeyDigest) -> Option<&'a [u8]> {
     if text.first() != Some(&b'[') {
         return Some(text);
@@ -64,7 +66,7 @@ fn bounds<'a>(text: &'a [u8], digest: &mut KeyDigest) -> Option<&'a [u8]> {
     moved.then_some(&text[end + 1..])
 }
 
-/// An element that needs no quotes.
+/// Checks that an element is valid without quotes.
 fn plain(value: &[u8]) -> Option<()> {
     let other_null = value.eq_ignore_ascii_case(b"null") && value != b"NULL";
     let special = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b'"' | b'\\' | b'{');
@@ -81,13 +83,13 @@ fn add_value(token: ElementToken<'_>, kind: &EqualityKind, digest: &mut KeyDiges
     kind.text(value, digest)
 }
 
-/// `[1,5)`, `(,"a b"]`, `empty`.
+/// Hashes a range such as `[1,5)`, `(,"a b"]` or `empty`.
 pub(crate) fn range(text: &[u8], bound: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let rest = one_range(text, bound, digest)?;
     rest.is_empty().then_some(())
 }
 
-/// `{[1,5),[7,9)}`.
+/// Hashes a multirange such as `{[1,5),[7,9)}`.
 pub(crate) fn multirange(text: &[u8], bound: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let mut rest = text.strip_prefix(b"{")?;
     let mut count = 0;
@@ -127,7 +129,7 @@ fn bound<'a>(mut rest: &'a [u8], kind: &EqualityKind, digest: &mut KeyDigest) ->
     Some(rest)
 }
 
-/// jsonb as it is written; numbers as numerics, so that 1.0 is 1.00.
+/// Hashes jsonb text. Numbers are hashed as numerics, so that 1.0 equals 1.00.
 pub(crate) fn jsonb(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let mut rest = text;
     while let Some(&byte) = rest.first() {
@@ -152,7 +154,7 @@ pub(crate) fn jsonb(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     Some(())
 }
 
-/// How long the string at the beginning is, with its quotes.
+/// The length of the JSON string at the start of `text`, including its quotes.
 fn string(text: &[u8]) -> Option<usize> {
     let mut at = 1;
     loop {

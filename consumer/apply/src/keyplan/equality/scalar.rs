@@ -1,8 +1,8 @@
-//! Canonical forms of single values in PostgreSQL's text.
+//! Canonical forms of scalar values in PostgreSQL's text format.
 //!
-//! Each function takes what the type's own output function writes and nothing else; what is
-//! equal to the database comes out alike. Where the text of equal values is the same text, the
-//! function only checks the form and gives the text back.
+//! Each function accepts the format of the type's output function, and gives the same result for
+//! values that the database considers equal. If equal values always have identical text, the
+//! function only checks the format and returns the text.
 
 use std::net::IpAddr;
 use std::str::from_utf8;
@@ -11,7 +11,7 @@ use walbraid_schemas::text::{bytea_digits, put_bytea};
 
 use super::digest::KeyDigest;
 
-/// A decimal without a plus sign and without zeros in front.
+/// Parses a decimal integer that has no plus sign and no leading zeros.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     if let [digit @ b'0'..=b'9'] = text {
         return Some(i64::from(digit - b'0'));
@@ -23,7 +23,7 @@ pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     from_utf8(text).ok()?.parse().ok()
 }
 
-/// The same, and not negative.
+/// Parses a decimal integer that has no sign and no leading zeros.
 pub(crate) fn unsigned(text: &[u8]) -> Option<u64> {
     match text {
         b"0" => Some(0),
@@ -32,15 +32,15 @@ pub(crate) fn unsigned(text: &[u8]) -> Option<u64> {
     }
 }
 
-/// The text without spaces at its end.
+/// The text without trailing spaces.
 pub(crate) fn trimmed(text: &[u8]) -> &[u8] {
     let end = text.iter().rposition(|&byte| byte != b' ');
     &text[..end.map_or(0, |last| last + 1)]
 }
 
-/// Text without regard to case, in whatever way some locale takes case. `lower()` changes a
-/// character outside of ASCII to one inside only for i (İ, and I in Turkish is ı) and k (the Kelvin
-/// sign), so these and all outside of ASCII are left out.
+/// Hashes text so that the case folding of no locale changes the result. `lower()` crosses the
+/// ASCII boundary only for i (İ, and Turkish I to ı) and k (the Kelvin sign). So these two letters
+/// and all non-ASCII characters are skipped, as are trailing spaces.
 pub(crate) fn folded(text: &[u8], digest: &mut KeyDigest) {
     let (mut word, mut length) = (0_u64, 0_u64);
     for byte in trimmed(text) {
@@ -58,7 +58,7 @@ pub(crate) fn folded(text: &[u8], digest: &mut KeyDigest) {
     digest.word(length);
 }
 
-/// One byte, or a byte beyond ASCII in octal.
+/// Checks a `"char"`: empty, one ASCII byte, or the octal escape of a non-ASCII byte.
 pub(crate) fn char(text: &[u8]) -> Option<&[u8]> {
     match text {
         [] | [0..=127] | [b'\\', b'2' | b'3', b'0'..=b'7', b'0'..=b'7'] => Some(text),
@@ -66,7 +66,7 @@ pub(crate) fn char(text: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// `\x` and pairs of digits.
+/// Hashes a bytea in hex format.
 pub(crate) fn bytea(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let digits = bytea_digits(text).ok()?;
     let mut bytes = Vec::with_capacity(digits.len() / 2);
@@ -75,8 +75,8 @@ pub(crate) fn bytea(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     Some(())
 }
 
-/// A numeric, `scale` digits behind the point at most: sign, place of the first digit, digits
-/// without zeros at either end.
+/// Hashes a numeric by its sign, the position of its first significant digit, and its significant
+/// digits. `None` if rounding to `scale` would change it.
 pub(crate) fn numeric(text: &[u8], scale: Option<i32>, digest: &mut KeyDigest) -> Option<()> {
     match text {
         b"NaN" => return one(1 << 32, digest),
@@ -106,7 +106,7 @@ pub(crate) fn numeric(text: &[u8], scale: Option<i32>, digest: &mut KeyDigest) -
     ) else {
         return one(0, digest);
     };
-    // The power of ten of the digit at a place.
+    // The power of ten of the digit at index `at`.
     let power = |at: usize| whole as i32 - at as i32 - i32::from(at < whole) + exponent;
     if scale.is_some_and(|scale| power(last) < -scale) {
         return None;
@@ -126,7 +126,7 @@ pub(crate) fn numeric(text: &[u8], scale: Option<i32>, digest: &mut KeyDigest) -
     Some(())
 }
 
-/// A value that is one number.
+/// Hashes a value that is represented by a single word.
 fn one(word: u64, digest: &mut KeyDigest) -> Option<()> {
     digest.word(word);
     Some(())
@@ -138,7 +138,7 @@ fn exponent(text: &[u8]) -> Option<i32> {
     (-200_000..200_000).contains(&exponent).then_some(exponent)
 }
 
-/// Digits in lower case, in groups of 8, 4, 4, 4 and 12.
+/// Checks a UUID: lowercase hex digits in groups of 8, 4, 4, 4 and 12.
 pub(crate) fn uuid(text: &[u8]) -> Option<&[u8]> {
     let fits = |(at, byte): (usize, &u8)| match at {
         8 | 13 | 18 | 23 => *byte == b'-',
@@ -151,7 +151,7 @@ fn hexadecimal(byte: u8) -> bool {
     matches!(byte, b'0'..=b'9' | b'a'..=b'f')
 }
 
-/// An address and the bits of its network.
+/// Hashes an IP address and its prefix length.
 pub(crate) fn inet(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let text = from_utf8(text).ok()?;
     let (address, bits) = match text.split_once('/') {
@@ -172,7 +172,7 @@ pub(crate) fn inet(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     Some(())
 }
 
-/// Pairs of digits in lower case, with colons between.
+/// Checks a MAC address: pairs of lowercase hex digits, separated by colons.
 pub(crate) fn mac(text: &[u8], bytes: usize) -> Option<&[u8]> {
     let fits = |(at, byte): (usize, &u8)| match at % 3 {
         2 => *byte == b':',
@@ -181,13 +181,13 @@ pub(crate) fn mac(text: &[u8], bytes: usize) -> Option<&[u8]> {
     (text.len() == bytes * 3 - 1 && text.iter().enumerate().all(fits)).then_some(text)
 }
 
-/// Zeros and ones.
+/// Checks that a bit string has only zeros and ones.
 pub(crate) fn bit(text: &[u8]) -> Option<&[u8]> {
     let fits = |byte: &u8| matches!(byte, b'0' | b'1');
     text.iter().all(fits).then_some(text)
 }
 
-/// `-$1,234.56`.
+/// Hashes an amount such as `-$1,234.56`.
 pub(crate) fn money(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let (negative, text) = match text.strip_prefix(b"-") {
         Some(text) => (true, text),
@@ -211,7 +211,7 @@ pub(crate) fn money(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     Some(())
 }
 
-/// Two halves in hexadecimal.
+/// Parses an LSN such as `16/B374D848`.
 pub(crate) fn lsn(text: &[u8]) -> Option<u64> {
     let (high, low) = from_utf8(text).ok()?.split_once('/')?;
     let half = |text: &str| {
