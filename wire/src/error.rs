@@ -15,7 +15,7 @@ use std::io;
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 
-/// What is said of a password that is asked for and not known.
+/// The message for a server that requests a password when none is configured.
 pub(crate) const NO_PASSWORD: &str = "the server asks for a password and none was given";
 
 /// The message for a session that does not keep its backend or its settings.
@@ -26,49 +26,43 @@ pub(crate) const POOLED: &str = "the server is reached through a pooler that sha
 #[error("{0}")]
 pub(crate) struct StandbyRefusal(pub &'static str);
 
-/// An error of this crate.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The connection string, a file it names, or a setting is wrong.
+    /// The connection string, a file that it names, or a setting is invalid.
     #[error("{message}")]
     Configuration {
         /// What is wrong, naming the parameter.
         message: String,
-        /// What to do about it.
         hint: Option<String>,
     },
-    /// Nothing answers at the address, or not in time.
+    /// The connection attempt failed or timed out.
     #[error("could not connect to server at {server}: {source}")]
     Unreachable {
-        /// Host and port, or the socket.
+        /// Host and port, or the socket path.
         server: String,
-        /// What the system said.
         source: io::Error,
     },
-    /// The server does not speak TLS, or its certificate is refused.
+    /// The server does not support TLS, or its certificate is rejected.
     #[error("could not establish TLS with server at {server}: {message}")]
     Tls {
         /// Host and port.
         server: String,
-        /// What is wrong.
         message: String,
-        /// What to do about it.
         hint: Option<String>,
     },
-    /// The server does not let us in, or cannot prove that it knows our password.
+    /// The server rejects the login, or fails to prove that it knows the password.
     #[error("authentication failed at server {server}: {message}")]
     Authentication {
-        /// Host and port, or the socket.
+        /// Host and port, or the socket path.
         server: String,
-        /// What is wrong.
         message: String,
-        /// The server's own words, if it was the server that refused.
+        /// The server's error, if the server rejected the login.
         error: Option<Box<ServerError>>,
     },
     /// The server reports an error.
     #[error("{0}")]
     Server(#[source] Box<ServerError>),
-    /// The server is too old for what is asked of it.
+    /// The server's version does not support an option.
     #[error("{option} needs PostgreSQL {needs} or newer, the server is {has}")]
     Unsupported {
         /// The option, as it is written in the command.
@@ -78,13 +72,13 @@ pub enum Error {
         /// Major version of the server.
         has: u32,
     },
-    /// The other side does not keep to the protocol.
+    /// The peer violated the protocol, or a message to it cannot be encoded.
     #[error("protocol error: {0}")]
     Protocol(String),
-    /// The connection is gone.
+    /// An established connection was closed or lost.
     #[error("connection to server was lost{}", reason(.source))]
     Closed {
-        /// What the system said; nothing when the server closed it in the ordinary way.
+        /// The I/O error, or `None` if the server closed the socket.
         source: Option<io::Error>,
     },
 }
@@ -96,7 +90,7 @@ fn reason(source: &Option<io::Error>) -> String {
 }
 
 impl Error {
-    /// The server's own words, if there are any.
+    /// The error that the server sent, if any.
     pub fn server_error(&self) -> Option<&ServerError> {
         match self {
             Error::Server(error) => Some(error),
@@ -110,13 +104,13 @@ impl Error {
         self.server_error().map(|error| error.sqlstate)
     }
 
-    /// DETAIL, if there is one.
+    /// The DETAIL field of the server's error.
     pub fn detail(&self) -> Option<&str> {
         self.server_error()
             .and_then(|error| error.detail.as_deref())
     }
 
-    /// HINT, if there is one.
+    /// This crate's hint, or the HINT field of the server's error.
     pub fn hint(&self) -> Option<&str> {
         match self {
             Error::Configuration { hint, .. } | Error::Tls { hint, .. } => hint.as_deref(),
@@ -124,7 +118,7 @@ impl Error {
         }
     }
 
-    /// True for what passes by itself, so that trying again is right.
+    /// Whether the error is temporary, so that the caller should retry.
     pub fn is_transient(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Closed { .. } => true,
@@ -137,7 +131,7 @@ impl Error {
         }
     }
 
-    /// True when the session this came from is over.
+    /// Whether the session is unusable after this error.
     pub fn ends_session(&self) -> bool {
         match self {
             Error::Server(error) => error.ends_session(),
@@ -162,7 +156,7 @@ impl Error {
     /// An input or output error on an established connection.
     pub(crate) fn lost(source: io::Error) -> Error {
         match source.kind() {
-            // Rustls reports a peer that breaks TLS so.
+            // rustls reports a TLS protocol violation with this kind.
             io::ErrorKind::InvalidData => Error::Protocol(source.to_string()),
             io::ErrorKind::UnexpectedEof => Error::Closed { source: None },
             _ => Error::Closed {
@@ -197,7 +191,7 @@ impl From<tokio_postgres::Error> for Error {
     }
 }
 
-/// The text of an error with that of its causes behind it, each once.
+/// The text of an error followed by that of its causes, without repetitions.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -20,44 +20,42 @@ pub use options::{OriginFilter, ReplicationOptions, SlotOptions, Snapshot, Strea
 pub use receiver::{Keepalive, ReplicationMessage, ReplicationReceiver, XLogData};
 pub use status::StatusSender;
 
-/// How often a server that waits looks for its client.
+/// How often a waiting server checks that its client is still connected.
 const CLIENT_CHECK_MS: u32 = 1_000;
 
 /// The answer to IDENTIFY_SYSTEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SystemIdentity {
-    /// The cluster's identity, in decimal.
+    /// The cluster's system identifier, in decimal.
     pub system_identifier: String,
-    /// The timeline it is on.
+    /// The server's current timeline.
     pub timeline: u32,
-    /// The flushed WAL position (of a stand-by: the replayed one).
+    /// The flushed WAL position. On a standby, it is the end of the received or replayed WAL.
     pub wal_lsn: Lsn,
     /// The database of this session.
     pub database: Option<String>,
 }
 
-/// A slot just created.
+/// The result of CREATE_REPLICATION_SLOT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedSlot {
-    /// Its name.
     pub name: String,
-    /// Commits that end above it are delivered.
+    /// The slot delivers the transactions that commit after this position.
     pub consistent_point: Lsn,
     /// Name of the exported snapshot.
     pub snapshot: Option<String>,
 }
 
-/// One step of a timeline's history: at this position its ancestor was left.
+/// One entry of a timeline's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimelineSwitch {
-    /// The ancestor.
+    /// The ancestor timeline.
     pub timeline: u32,
-    /// Where it was left.
+    /// The position at which the server switched away from that timeline.
     pub switch_lsn: Lsn,
 }
 
 impl Connection {
-    /// IDENTIFY_SYSTEM.
     pub async fn identify_system(&mut self) -> Result<SystemIdentity, Error> {
         let row = self.one_row("IDENTIFY_SYSTEM").await;
         let row = row.map_err(explain_replication_error)?;
@@ -82,8 +80,8 @@ impl Connection {
 
     /// CREATE_REPLICATION_SLOT, logical, decoded by pgoutput.
     ///
-    /// Waits until every transaction that writes at this moment is over; a lock time-out ends the
-    /// wait cleanly with SQLSTATE 55P03, and the end of this connection does within a second or so.
+    /// It waits for all write transactions in progress to end. A lock timeout ends the wait cleanly
+    /// with SQLSTATE 55P03. Closing this connection ends it within about a second.
     pub async fn create_slot(
         &mut self,
         name: &str,
@@ -99,7 +97,7 @@ impl Connection {
         }
         let created = self.one_row(&command).await;
         let row = match created {
-            // Inside a transaction that uses the snapshot nothing more may be said.
+            // Do not reset the timeout here: another command would invalidate an exported snapshot.
             Ok(row) => row,
             Err(error) if options.lock_timeout_ms.is_some() && !error.ends_session() => {
                 self.simple_query("RESET lock_timeout").await?;
@@ -123,12 +121,13 @@ impl Connection {
         self.simple_query(&command).await.map(|_| ())
     }
 
-    /// Has the server look, while it waits, whether its client is still there. Without that the
-    /// walsender of a client that was killed holds its half-made slot until the last open
-    /// transaction has ended, and then leaves it behind (tried on 14 to 18).
+    /// Makes the server check for a lost client while it waits. Otherwise the walsender of a killed
+    /// client holds its incomplete slot until the last open transaction ends, and then leaves the
+    /// slot behind (observed on PostgreSQL 14 to 18).
     ///
-    /// The watch begins with a statement, and CREATE_REPLICATION_SLOT is none: the second one here
-    /// begins it. Servers on systems that cannot tell refuse the setting.
+    /// The check's timer starts with an SQL statement. CREATE_REPLICATION_SLOT is not one, so
+    /// `SELECT 1` starts it. A server whose platform lacks the check rejects the setting, which is
+    /// ignored.
     async fn watch_client(&mut self) -> Result<(), Error> {
         let watch = format!("SET client_connection_check_interval = {CLIENT_CHECK_MS}; SELECT 1");
         match self.simple_query(&watch).await {
@@ -137,14 +136,14 @@ impl Connection {
         }
     }
 
-    /// DROP_REPLICATION_SLOT; with `wait`, until it is not in use.
+    /// DROP_REPLICATION_SLOT. With `wait`, it waits until the slot is not in use.
     pub async fn drop_slot(&mut self, name: &str, wait: bool) -> Result<(), Error> {
         let wait = if wait { " WAIT" } else { "" };
         let command = format!("DROP_REPLICATION_SLOT {}{wait}", identifier(name));
         self.simple_query(&command).await.map(|_| ())
     }
 
-    /// START_REPLICATION; the session then belongs to the two halves.
+    /// START_REPLICATION. Splits the session into a stream receiver and a status sender.
     pub async fn start_replication(
         mut self,
         options: &ReplicationOptions,
@@ -183,7 +182,7 @@ fn parsed<T: std::str::FromStr>(row: &TextRow, name: &str) -> Result<T, Error> {
         .map_err(|_| Error::Protocol(format!("column \"{name}\" of the response is malformed")))
 }
 
-/// A history file: `timeline <tab> LSN <tab> reason` lines, comments and blank lines between.
+/// Parses a history file: `timeline <tab> LSN <tab> reason` lines, comments and blank lines.
 fn history(text: &str) -> Result<Vec<TimelineSwitch>, Error> {
     text.lines()
         .map(str::trim)

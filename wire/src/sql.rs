@@ -45,7 +45,7 @@ pub struct Sql {
     statements: Mutex<HashMap<String, Statement>>,
 }
 
-/// Connects a client; the settings (name, value) hold for its session.
+/// Connects a client, and applies `settings` (name, value) to its session.
 pub async fn sql(options: &ConnectOptions, settings: &[(&str, &str)]) -> Result<Sql, Error> {
     let startup = Startup {
         parameters: settings,
@@ -58,7 +58,7 @@ pub async fn sql(options: &ConnectOptions, settings: &[(&str, &str)]) -> Result<
 }
 
 impl Connection {
-    /// A client on this session.
+    /// Converts this session into a tokio-postgres client.
     pub async fn into_sql(self) -> Result<Sql, Error> {
         let (version, cancel) = (self.server_version(), self.cancel_token());
         let pid = self.backend_pid();
@@ -73,7 +73,7 @@ impl Connection {
             greeting: greeting.freeze(),
             greeted: false,
         };
-        // Only the greeting reads these.
+        // These settings only affect the imitated startup.
         let mut config = Config::new();
         config
             .user("greeted")
@@ -101,12 +101,11 @@ impl Connection {
 }
 
 impl Sql {
-    /// The server's version.
     pub fn server_version(&self) -> ServerVersion {
         self.version
     }
 
-    /// The encoding in which the database holds its texts.
+    /// The database's encoding.
     pub fn server_encoding(&self) -> &str {
         &self.encoding
     }
@@ -124,13 +123,13 @@ impl Sql {
         (endpoint.name_host(), endpoint.host.port)
     }
 
-    /// What cancels the statement that runs on this session, from anywhere.
+    /// A token with which another task can cancel this session's running statement.
     pub fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()
     }
 
-    /// Prepares `text` once for this session, for a statement that is repeated all its life. The
-    /// session must never run DEALLOCATE ALL.
+    /// Prepares `text` once, and caches it for the life of the session. The session must never run
+    /// DEALLOCATE ALL.
     pub async fn prepare_once(&self, text: &str) -> Result<Statement, tokio_postgres::Error> {
         let mut statements = self.statements.lock().await;
         if let Some(statement) = statements.get(text) {
@@ -210,7 +209,8 @@ impl std::fmt::Debug for Sql {
     }
 }
 
-/// What a server says that asks for no password: ok, its parameters, its pid, ready.
+/// The startup messages of a server that requires no password: AuthenticationOk, ParameterStatus,
+/// BackendKeyData and ReadyForQuery.
 fn greeting(parameters: &BTreeMap<String, String>, pid: i32) -> BytesMut {
     let mut out = BytesMut::new();
     let mut message = |kind: u8, body: &[u8]| {
@@ -229,8 +229,8 @@ fn greeting(parameters: &BTreeMap<String, String>, pid: i32) -> BytesMut {
     out
 }
 
-/// The stream of a session that stands, with a greeting before it. What the client says before it
-/// reads the greeting is its startup packet, which nobody wants any more.
+/// The stream of an established session, preceded by the imitated startup messages. Whatever the
+/// client writes before its first read is its startup packet, which is discarded.
 struct GreetingStream {
     socket: SharedSocket,
     greeting: Bytes,

@@ -76,7 +76,7 @@ impl ServerError {
             format!("{server}: {}", self.message),
         );
         match (self.sqlstate, role) {
-            // The consumer keeps its released exit code.
+            // On the subscriber, a pooler's error keeps the stop kind of its SQLSTATE.
             (_, ServerRole::Publisher | ServerRole::Administered) if self.is_from_pooler() => {
                 stop.kind = StopKind::Usage;
             }
@@ -145,7 +145,7 @@ impl Error {
         self.to_stop_with_url(server, &name_url_key(server), role)
     }
 
-    /// Like [`Self::to_stop`]. A hint calls the connection string `url`.
+    /// Like `to_stop`, but hints refer to the connection string as `url`.
     pub fn to_stop_with_url(&self, server: &str, url: &str, role: ServerRole) -> Stop {
         let describe = |kind| match (kind, role) {
             _ if self.is_standby() => format!("{server} is a standby: {self}"),

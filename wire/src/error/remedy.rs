@@ -1,12 +1,11 @@
-//! What a person does about a connection that was not made: the HINT where the server gives none.
+//! Hints for connection errors, used if the server sends no HINT.
 //!
-//! Owns the words. Whose connection it is the caller says; the key of the configuration that holds
-//! the connection string is named after it. Of what goes wrong later, inside a session, only three
-//! things have a remedy here: a server that is read-only, functions that a role may not call, and a
-//! pooler in between.
+//! The caller names the server, which determines the configuration key that a hint mentions. Of the
+//! errors inside a session, four have a hint: a read-only server, a missing privilege on a
+//! replication origin function, a lock timeout, and a pooler.
 //!
-//! Which error it is stands in the SQLSTATE, and for those that share one in what the server says
-//! in every language: the name of its function, of a file.
+//! Errors are identified by SQLSTATE. Those that share one are told apart by text that the server
+//! does not translate, such as the name of a routine or a file.
 
 use walbraid_schemas::error::name_init_script;
 
@@ -14,8 +13,7 @@ use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 use crate::error::{Error, NO_PASSWORD};
 
-/// The name of the server of `publisher.standby_url`, for [`Error::to_stop`] and
-/// [`Error::remedy`]. Those are released, and identify a server by its name.
+/// The server name that makes a hint refer to `publisher.standby_url`.
 pub const STANDBY_SERVER: &str = "standby";
 
 /// The server's function that looks the role up.
@@ -24,7 +22,7 @@ const ROLE_LOOKUP: &str = "InitializeSessionUserId";
 const CONNECT_CHECK: &str = "CheckMyDatabase";
 
 impl Error {
-    /// What helps, if it is known; `side` is "publisher" or "subscriber".
+    /// The hint for this error, if one is known. `side` is "publisher" or "subscriber".
     pub fn remedy(&self, side: &str) -> Option<String> {
         self.suggest_remedy(side, &name_url_key(side))
     }
@@ -119,7 +117,7 @@ fn name_primary(url: &str) -> String {
     format!("Specify the primary in {url}, or list all hosts there.")
 }
 
-/// What helps where the server is not reached itself.
+/// The hint for a URL that leads to a pooler instead of the server.
 pub fn no_pooler(side: &str) -> String {
     avoid_pooler(&name_url_key(side))
 }
@@ -139,7 +137,7 @@ pub(super) fn name_url_key(side: &str) -> String {
     }
 }
 
-/// The function of replication origins that a message names, in every language.
+/// The replication origin function that a message names. The name is never translated.
 fn origin_function(message: &str) -> Option<&str> {
     let is_part = |one: char| one.is_ascii_alphanumeric() || one == '_';
     message

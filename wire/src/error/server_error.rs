@@ -1,31 +1,26 @@
-//! ErrorResponse and NoticeResponse: what a server says of an error, all fields of it.
+//! The fields of an ErrorResponse or NoticeResponse.
 //!
-//! The fields keep the server's own words, so that a stop can hold them unchanged. Text that is
-//! not UTF-8 (an error sent before the client encoding holds) is shown as well as it can be,
-//! never refused: an error must not hide behind another.
+//! The server's text is kept unchanged, so that a stop can report it. An error sent before the
+//! client encoding takes effect may not be UTF-8. It is decoded lossily, so that a decoding error
+//! never hides it.
 
 use std::fmt;
 
 use crate::error::sqlstate::SqlState;
 
-/// How bad it is, untranslated.
+/// The untranslated severity of an error or notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
     /// The statement failed.
     Error,
-    /// The session is over.
+    /// The session ends.
     Fatal,
-    /// The server is over.
+    /// The server aborts all sessions.
     Panic,
-    /// Something to know.
     Warning,
-    /// Something to know.
     Notice,
-    /// Something to know.
     Debug,
-    /// Something to know.
     Info,
-    /// Something to know.
     Log,
 }
 
@@ -43,7 +38,7 @@ impl Severity {
         }
     }
 
-    /// PostgreSQL's word for it.
+    /// The severity as PostgreSQL spells it.
     pub fn word(self) -> &'static str {
         match self {
             Severity::Error => "ERROR",
@@ -61,39 +56,30 @@ impl Severity {
 /// An error or notice of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerError {
-    /// How bad it is.
     pub severity: Severity,
-    /// The kind of the error.
     pub sqlstate: SqlState,
     /// The primary message.
     pub message: String,
-    /// DETAIL.
     pub detail: Option<String>,
-    /// HINT.
     pub hint: Option<String>,
     /// Character position in the statement, from 1.
     pub position: Option<u32>,
     /// Character position in `internal_query`, from 1.
     pub internal_position: Option<u32>,
-    /// The statement a function ran.
+    /// The text of a failed internal statement, such as one that a function ran.
     pub internal_query: Option<String>,
-    /// CONTEXT.
     pub context: Option<String>,
-    /// Schema of the object concerned.
+    /// The schema of the affected object.
     pub schema: Option<String>,
-    /// Table concerned.
     pub table: Option<String>,
-    /// Column concerned.
     pub column: Option<String>,
-    /// Data type concerned.
     pub data_type: Option<String>,
-    /// Constraint concerned.
     pub constraint: Option<String>,
-    /// Source file of the server.
+    /// The server's source file that reported the error.
     pub file: Option<String>,
-    /// Line in that file.
+    /// The line in `file`.
     pub line: Option<u32>,
-    /// Function of the server.
+    /// The server's C function that reported the error.
     pub routine: Option<String>,
 }
 
@@ -131,7 +117,7 @@ impl ServerError {
                 b'F' => error.file = Some(text),
                 b'L' => error.line = text.parse().ok(),
                 b'R' => error.routine = Some(text),
-                // The protocol says that kinds we do not know are to be passed over.
+                // The protocol requires clients to ignore unknown field types.
                 _ => {}
             }
         }
@@ -141,7 +127,7 @@ impl ServerError {
         Some(error)
     }
 
-    /// An error of this kind that says this and nothing else.
+    /// An error with only a SQLSTATE and a message.
     pub fn with_message(sqlstate: SqlState, message: String) -> ServerError {
         ServerError {
             severity: Severity::Error,
@@ -164,7 +150,7 @@ impl ServerError {
         }
     }
 
-    /// True when the server ends the session with it.
+    /// Whether the server ends the session after this error.
     pub fn ends_session(&self) -> bool {
         matches!(self.severity, Severity::Fatal | Severity::Panic)
     }

@@ -1,15 +1,14 @@
-//! The version of a server, and what a version does not know.
+//! The server's version, and the check that it supports an option.
 
 use std::fmt;
 
 use crate::error::Error;
 
-/// Major and minor version; ordered as time is.
+/// A major and minor version. Newer versions compare greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServerVersion {
-    /// 14 … 18 and later.
     pub major: u32,
-    /// The release within it; 0 before the first.
+    /// 0 for a development or beta version.
     pub minor: u32,
 }
 
@@ -35,12 +34,12 @@ impl ServerVersion {
         }
     }
 
-    /// As `server_version_num` has it: 180001.
+    /// The version in the format of `server_version_num`, such as 180001.
     pub fn number(self) -> u32 {
         self.major * 10_000 + self.minor
     }
 
-    /// Refuses an option by name where the server is too old for it.
+    /// Fails with an error that names `option` if the major version is below `needs`.
     pub fn require(self, option: &'static str, needs: u32) -> Result<(), Error> {
         if self.major >= needs {
             return Ok(());

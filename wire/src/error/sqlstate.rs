@@ -1,8 +1,7 @@
-//! SQLSTATE: the five characters by which PostgreSQL names the kind of an error.
+//! SQLSTATE, PostgreSQL's five-character error code.
 //!
-//! Owns the codes that walbraid decides by, and the one rule that says whether an error tells
-//! something about the data or only about the moment. Does not own what to do then: that is the
-//! policy of the process that got the error.
+//! This module defines the codes that walbraid checks for, and which codes are temporary. The
+//! process that receives an error decides how to handle it.
 
 use std::fmt;
 
@@ -19,112 +18,70 @@ macro_rules! codes {
 }
 
 codes! {
-    /// `successful_completion`.
     SUCCESSFUL_COMPLETION = b"00000";
-    /// `connection_exception`.
     CONNECTION_EXCEPTION = b"08000";
-    /// `connection_failure`.
     CONNECTION_FAILURE = b"08006";
-    /// `protocol_violation`.
     PROTOCOL_VIOLATION = b"08P01";
-    /// `feature_not_supported`.
     FEATURE_NOT_SUPPORTED = b"0A000";
-    /// `numeric_value_out_of_range`.
     NUMERIC_VALUE_OUT_OF_RANGE = b"22003";
-    /// `invalid_parameter_value`.
     INVALID_PARAMETER_VALUE = b"22023";
-    /// `invalid_text_representation`.
     INVALID_TEXT_REPRESENTATION = b"22P02";
-    /// `integrity_constraint_violation`.
     INTEGRITY_CONSTRAINT_VIOLATION = b"23000";
-    /// `not_null_violation`.
     NOT_NULL_VIOLATION = b"23502";
-    /// `foreign_key_violation`.
     FOREIGN_KEY_VIOLATION = b"23503";
-    /// `unique_violation`.
     UNIQUE_VIOLATION = b"23505";
-    /// `check_violation`.
     CHECK_VIOLATION = b"23514";
-    /// `exclusion_violation`.
     EXCLUSION_VIOLATION = b"23P01";
-    /// `active_sql_transaction`.
     ACTIVE_SQL_TRANSACTION = b"25001";
-    /// `read_only_sql_transaction`.
     READ_ONLY_SQL_TRANSACTION = b"25006";
-    /// `in_failed_sql_transaction`.
     IN_FAILED_SQL_TRANSACTION = b"25P02";
-    /// `idle_in_transaction_session_timeout`.
     IDLE_IN_TRANSACTION_SESSION_TIMEOUT = b"25P03";
-    /// `transaction_timeout`.
     TRANSACTION_TIMEOUT = b"25P04";
-    /// `invalid_authorization_specification`.
     INVALID_AUTHORIZATION_SPECIFICATION = b"28000";
-    /// `invalid_password`.
     INVALID_PASSWORD = b"28P01";
-    /// `invalid_catalog_name`: the database does not exist.
+    /// The database does not exist.
     INVALID_CATALOG_NAME = b"3D000";
-    /// `serialization_failure`.
     SERIALIZATION_FAILURE = b"40001";
-    /// `deadlock_detected`.
     DEADLOCK_DETECTED = b"40P01";
-    /// `syntax_error`.
     SYNTAX_ERROR = b"42601";
-    /// `insufficient_privilege`.
     INSUFFICIENT_PRIVILEGE = b"42501";
-    /// `undefined_column`.
     UNDEFINED_COLUMN = b"42703";
-    /// `undefined_object`: also a publication or a role that does not exist.
+    /// Also reported for a missing publication or role.
     UNDEFINED_OBJECT = b"42704";
-    /// `duplicate_object`: also a slot of that name.
+    /// Also reported for a slot that already exists.
     DUPLICATE_OBJECT = b"42710";
-    /// `undefined_function`.
     UNDEFINED_FUNCTION = b"42883";
-    /// `undefined_table`.
     UNDEFINED_TABLE = b"42P01";
-    /// `duplicate_table`.
     DUPLICATE_TABLE = b"42P07";
-    /// `insufficient_resources`.
     INSUFFICIENT_RESOURCES = b"53000";
-    /// `disk_full`.
     DISK_FULL = b"53100";
-    /// `out_of_memory`.
     OUT_OF_MEMORY = b"53200";
-    /// `too_many_connections`: also no free walsender.
+    /// Also reported if no walsender is free.
     TOO_MANY_CONNECTIONS = b"53300";
-    /// `configuration_limit_exceeded`: also no free slot or origin.
+    /// Also reported if no replication slot or origin is free.
     CONFIGURATION_LIMIT_EXCEEDED = b"53400";
-    /// `program_limit_exceeded`.
     PROGRAM_LIMIT_EXCEEDED = b"54000";
-    /// `object_not_in_prerequisite_state`: also wal_level, an invalidated slot.
+    /// Also reported for an insufficient `wal_level` or an invalidated slot.
     OBJECT_NOT_IN_PREREQUISITE_STATE = b"55000";
-    /// `object_in_use`: also a slot or an origin that is active elsewhere.
+    /// Also reported for a slot or origin that another session is using.
     OBJECT_IN_USE = b"55006";
-    /// `lock_not_available`.
     LOCK_NOT_AVAILABLE = b"55P03";
-    /// `query_canceled`.
     QUERY_CANCELED = b"57014";
-    /// `admin_shutdown`.
     ADMIN_SHUTDOWN = b"57P01";
-    /// `crash_shutdown`.
     CRASH_SHUTDOWN = b"57P02";
-    /// `cannot_connect_now`: the server is starting up or shutting down.
+    /// The server is starting up or shutting down.
     CANNOT_CONNECT_NOW = b"57P03";
-    /// `database_dropped`.
     DATABASE_DROPPED = b"57P04";
-    /// `idle_session_timeout`.
     IDLE_SESSION_TIMEOUT = b"57P05";
-    /// `system_error`.
     SYSTEM_ERROR = b"58000";
-    /// `io_error`.
     IO_ERROR = b"58030";
-    /// `undefined_file`: also WAL that has been removed.
+    /// Also reported for WAL that has been removed.
     UNDEFINED_FILE = b"58P01";
-    /// `internal_error`.
     INTERNAL_ERROR = b"XX000";
 }
 
 impl SqlState {
-    /// The code of these five characters; what is no code becomes `XX000`.
+    /// Parses a code. An invalid one becomes `XX000`.
     pub fn from_code(code: &str) -> SqlState {
         match <[u8; 5]>::try_from(code.as_bytes()) {
             Ok(bytes) if bytes.iter().all(u8::is_ascii_alphanumeric) => SqlState(bytes),
@@ -132,7 +89,6 @@ impl SqlState {
         }
     }
 
-    /// The five characters.
     pub fn code(&self) -> &str {
         // Built from ASCII only.
         std::str::from_utf8(&self.0).unwrap_or("XX000")
@@ -143,10 +99,10 @@ impl SqlState {
         self.code().get(..2).unwrap_or("XX")
     }
 
-    /// True for what passes by itself: the same statement may succeed when it is tried again.
+    /// Whether the error is temporary, so that the same statement may succeed on a retry.
     ///
-    /// Deadlocks, serialization failures, lock time-outs, cancels, shutdowns, lost connections,
-    /// and a server short of connections, memory or disk.
+    /// Examples are deadlocks, serialization failures, lock timeouts, cancellations, shutdowns,
+    /// lost connections, and a server that is out of connections, memory or disk space.
     pub fn is_transient(&self) -> bool {
         match *self {
             SqlState::PROTOCOL_VIOLATION | SqlState::CONFIGURATION_LIMIT_EXCEEDED => false,

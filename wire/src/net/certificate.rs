@@ -1,8 +1,8 @@
-//! The few fields of an X.509 certificate that rustls does not give out.
+//! The fields of an X.509 certificate that rustls does not expose.
 //!
-//! Two things need them: channel binding hashes the certificate by its signature's algorithm, and
-//! libpq falls back on the common name where there is no alternative name. Nothing is verified
-//! here. `x509-parser` does the parsing.
+//! Channel binding needs the signature algorithm, to choose a hash. libpq's name check needs the
+//! common name, if there is no alternative name. `x509-parser` does the parsing, and nothing is
+//! verified here.
 
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
@@ -90,7 +90,7 @@ mod tests {
 
     use super::*;
 
-    /// Certificates in `tests/certificates`, and what OpenSSL says of them.
+    /// Compares the fields of the files in `tests/certificates` with OpenSSL's output.
     #[test]
     fn fields_of_certificates() {
         let check = |pem: &[u8], name: &str, names_hosts: bool, hash: Option<&str>| {
@@ -135,7 +135,7 @@ mod tests {
             Certificate::parse(&version_1).unwrap().common_name(),
             Some(host)
         );
-        // Cut anywhere, it gives nothing and does not panic.
+        // A truncated certificate fails to parse, and does not panic.
         for end in 0..version_1.len() {
             assert!(Certificate::parse(&version_1[..end]).is_none());
         }

@@ -1,9 +1,9 @@
-//! Whether a server's certificate is trusted: rustls's verifier with libpq's rules around it.
+//! Verifies a server's certificate, with libpq's rules on top of rustls's verifier.
 //!
-//! Where libpq and rustls differ, libpq's rule holds, because certificates were made for it: a
-//! server certificate that stands in the root file itself is trusted; where there is no
-//! alternative name of a host, the common name counts; `verify-ca` looks at no name.
-//! A certificate of version 1 is refused by rustls and therefore here.
+//! libpq's rules take precedence, because existing certificates were issued for libpq. A server
+//! certificate that is itself in the root file is trusted. The common name is used if no
+//! alternative name is a host name or address. `verify-ca` checks no name. X.509 version 1
+//! certificates are rejected, because rustls rejects them.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 
 use crate::net::certificate::Certificate;
 
-/// Trusts anyone: encryption without knowing with whom.
+/// Accepts any certificate: the connection is encrypted, but the server is not authenticated.
 #[derive(Debug)]
 pub(crate) struct AcceptAnyVerifier {
     provider: Arc<CryptoProvider>,
@@ -41,8 +41,8 @@ impl ServerCertVerifier for AcceptAnyVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    // Who trusts any certificate learns nothing from its signature, and rustls cannot read the
-    // version 1 certificates that are often found here.
+    // The signature proves nothing if any certificate is accepted. Also, rustls cannot parse the
+    // version 1 certificates that such servers often have.
     fn verify_tls12_signature(
         &self,
         _message: &[u8],
@@ -68,7 +68,7 @@ impl ServerCertVerifier for AcceptAnyVerifier {
     }
 }
 
-/// Trusts what leads to a root, and has the right name where names count.
+/// Accepts a certificate that chains to a trusted root and, with `with_name`, matches the host.
 #[derive(Debug)]
 pub(crate) struct ChainVerifier {
     roots: Vec<CertificateDer<'static>>,
@@ -99,7 +99,7 @@ impl ChainVerifier {
         })
     }
 
-    /// What rustls says of the chain, without the name.
+    /// Verifies the chain. A name mismatch is returned as `NameFound::No`, not as an error.
     fn check_chain(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -135,7 +135,7 @@ impl ChainVerifier {
     }
 }
 
-/// Whether an alternative name of the certificate is the one asked for.
+/// Whether one of the certificate's alternative names matches the host.
 enum NameFound {
     Yes,
     No(Error),
@@ -187,7 +187,7 @@ impl ServerCertVerifier for ChainVerifier {
     }
 }
 
-/// libpq's fallback: only where no alternative name names a host.
+/// libpq's fallback to the common name, which applies only if no alternative name is a host.
 fn common_name_matches(der: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let Some(certificate) = Certificate::parse(der) else {
         return false;
@@ -200,7 +200,7 @@ fn common_name_matches(der: &CertificateDer<'_>, name: &ServerName<'_>) -> bool 
     }
 }
 
-/// Equal, or `*.` in place of exactly one first label.
+/// Compares names case-insensitively. A leading `*.` in `pattern` matches exactly one label.
 fn matches_pattern(pattern: &str, name: &str) -> bool {
     if pattern.eq_ignore_ascii_case(name) {
         return true;

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::net::socket::SocketTarget;
 use crate::options::connect_options::Host;
 
-/// Where a link leads, enough to open another one to the same server.
+/// The server of a connection, with enough detail to connect to it again.
 #[derive(Clone)]
 pub(crate) struct ServerEndpoint {
     pub host: Host,

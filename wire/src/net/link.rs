@@ -7,16 +7,16 @@ use crate::net::tls;
 use crate::net::transport::SessionTransport;
 use crate::options::connect_options::ConnectOptions;
 
-/// An open socket, encrypted if it is to be, on which nothing was said yet.
+/// An open socket after TLS negotiation and before the startup packet.
 pub(crate) struct ServerLink {
     pub transport: SessionTransport,
     pub endpoint: ServerEndpoint,
-    /// Hash of the server's certificate, for channel binding; nothing without TLS.
+    /// The hash of the server's certificate, for channel binding. `None` without TLS.
     pub server_end_point: Option<Vec<u8>>,
     pub password: Option<String>,
 }
 
-/// Opens a socket to an endpoint and encrypts it.
+/// Opens a socket to an endpoint. With `encrypt`, it negotiates TLS on a TCP socket.
 pub(crate) async fn open(
     options: &ConnectOptions,
     endpoint: &ServerEndpoint,

@@ -16,7 +16,8 @@ struct SocketState {
     read: ReadHalf,
     write: WriteHalf,
     is_client_paused: bool,
-    /// The client's task. The pipeline takes its place in the reactor, so it is woken afterwards.
+    /// Wakes the client's task after a pause, because the pipeline replaces its waker in the
+    /// reactor.
     waiting_client: Option<Waker>,
 }
 

@@ -1,8 +1,8 @@
-//! Opening a socket: names to addresses, keepalives, the receive buffer.
+//! Resolves host names, opens sockets, and sets keepalives and the receive buffer.
 //!
-//! The receive buffer is set only where the system grants the size asked for: asking for more
-//! than the system's limit would leave the socket with that limit, which is worse than not asking.
-//! The kernel may enlarge the buffer once the socket is connected.
+//! The receive buffer's size is set only if the system grants all of it. A larger request would fix
+//! the buffer at the system's limit, which is worse than the default. The kernel may enlarge the
+//! buffer once the socket is connected.
 
 use std::fmt;
 use std::io;
@@ -16,7 +16,7 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream};
 
 use crate::options::connect_options::{DEFAULT_DIRECTORIES, Host, TcpOptions};
 
-/// One place to connect to.
+/// A TCP address or the path of a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SocketTarget {
     Tcp(SocketAddr),
@@ -32,7 +32,6 @@ impl fmt::Display for SocketTarget {
     }
 }
 
-/// A socket that is open.
 pub(crate) enum OpenSocket {
     Tcp(TcpStream),
     Unix(UnixStream),
@@ -130,7 +129,7 @@ nix::setsockopt_impl!(
     nix::sys::socket::sockopt::SetStruct<'_, i32>
 );
 
-/// The kernel wakes a reader only when so much has gathered. Unix sockets do not know it.
+/// Makes the kernel wake a reader only once `bytes` are buffered. It has no effect on Unix sockets.
 pub(crate) fn set_low_water(socket: &OwnedFd, bytes: i32) {
     if let Err(error) = LowWater.set(socket, &bytes) {
         tracing::debug!("could not set the low-water mark of a socket: {error}");
@@ -160,12 +159,12 @@ fn unlock_buffer_size(stream: &TcpStream) {
     }
 }
 
-/// Tries the size on a socket that is never connected.
+/// Whether the system grants a receive buffer of this size, tested on an unconnected socket.
 fn is_granted(bytes: usize) -> bool {
     let Ok(socket) = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)) else {
         return false;
     };
-    // Linux keeps twice what was asked for and reports that.
+    // Linux doubles the requested size, and reports the doubled value.
     socket.set_recv_buffer_size(bytes).is_ok()
         && socket
             .recv_buffer_size()

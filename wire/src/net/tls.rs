@@ -1,9 +1,9 @@
-//! TLS on an open socket: asking for it, the handshake, and which certificates are trusted.
+//! Negotiates TLS on an open socket, and loads certificates and keys.
 //!
-//! The modes are libpq's: `prefer` and `require` encrypt without looking at the certificate
-//! (`require` looks at it where a root certificate file exists), `verify-ca` checks its chain,
-//! `verify-full` its chain and name. Files are read for each connection, so that a renewed one is
-//! found; a key that others may read is refused, as libpq does.
+//! The modes are libpq's. `prefer` and `require` encrypt without verifying the certificate, except
+//! that `require` verifies its chain if a root certificate file exists. `verify-ca` verifies the
+//! chain, and `verify-full` also the name. Files are read for each connection, so that renewals
+//! take effect. As in libpq, a key file that other users can read is rejected.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -29,17 +29,17 @@ use crate::options::tls_options::{SslMode, TlsOptions, TlsVersion, TrustRoots};
 /// SSLRequest: length 8, code 1234.5679.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// The kind of the error where a server answers the question for TLS with an error. It passes, or
-/// without TLS there is none.
+/// The error kind for a server that answers SSLRequest with an error. The cause is temporary, or a
+/// connection without TLS may succeed.
 pub(crate) const BROKEN_OFF: ErrorKind = ErrorKind::ConnectionAborted;
 
-/// A socket after the question for TLS.
+/// A socket after TLS negotiation.
 pub(crate) struct NegotiatedSocket {
     pub transport: SessionTransport,
     pub server_end_point: Option<Vec<u8>>,
 }
 
-/// Encrypts a socket as the options want it; `prefer` may leave it as it is.
+/// Negotiates TLS. In a mode below `require`, the socket stays unencrypted if the server declines.
 pub(crate) async fn encrypt(
     mut stream: TcpStream,
     options: &TlsOptions,
@@ -79,7 +79,7 @@ pub(crate) async fn encrypt(
     })
 }
 
-/// SSLRequest, and the one byte that answers it.
+/// Sends SSLRequest, and returns whether the server accepts it.
 async fn ask(stream: &mut TcpStream, server: &str) -> Result<bool, Error> {
     let unreachable = |source| Error::Unreachable {
         server: server.to_owned(),
@@ -91,9 +91,8 @@ async fn ask(stream: &mut TcpStream, server: &str) -> Result<bool, Error> {
     match answer {
         [b'S'] => Ok(true),
         [b'N'] => Ok(false),
-        // Whether it speaks TLS any server can say: this one is short of something, as a rule of
-        // processes or memory. What follows is not encrypted and could be anyone's: it is not
-        // shown.
+        // Every server can answer SSLRequest, so an error means that it lacks a resource, usually
+        // processes or memory. The error's text is not shown, because it is unauthenticated.
         [b'E'] => Err(unreachable(std::io::Error::new(
             BROKEN_OFF,
             "server sent an error response during SSL exchange",
@@ -112,7 +111,7 @@ fn refused(server: &str, message: &str) -> Error {
     }
 }
 
-/// A failed handshake: a certificate or alert is definite, a lost socket is not.
+/// Classifies a failed handshake. A TLS error is permanent, and an I/O error is temporary.
 fn handshake(server: &str, error: std::io::Error) -> Error {
     let server = server.to_owned();
     let Some(problem) = error
@@ -143,7 +142,7 @@ fn handshake(server: &str, error: std::io::Error) -> Error {
     }
 }
 
-/// The name to check the certificate against, and to ask for by SNI.
+/// The name for certificate verification and SNI.
 fn server_name(
     options: &TlsOptions,
     endpoint: &ServerEndpoint,
@@ -165,7 +164,7 @@ fn server_name(
     address().ok_or_else(|| refused(&endpoint.name(), "no host name to verify"))
 }
 
-/// What is wrong with the files that TLS needs.
+/// A problem with a certificate, key or revocation list file.
 struct TlsFileError {
     message: String,
     hint: Option<String>,
@@ -315,7 +314,7 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsFileError> {
             path.display()
         ))
     })?;
-    // The group may read it only where root owns it, as libpq has it.
+    // As in libpq, the key may be group-readable only if root owns it.
     let allowed = if std::os::unix::fs::MetadataExt::uid(&metadata) == 0 {
         0o640
     } else {

@@ -1,9 +1,8 @@
 //! The socket under a connection: TCP, TCP with TLS, or a Unix socket, whole or in two halves.
 //!
-//! Invariant: both halves may be used at the same time from two tasks. Plain sockets are split by
-//! the kernel and need no lock; over TLS the halves share the session behind tokio's lock, which
-//! is held for one poll only, and reading never waits for writing: rustls keeps what it has to
-//! answer (a key update) until the next write.
+//! Invariant: two tasks may use the halves concurrently. Plain sockets need no lock. TLS halves
+//! share the session behind tokio's lock, which is held for only one poll. Reading never waits for
+//! writing, because rustls defers its replies, such as to a key update, until the next write.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -52,7 +51,6 @@ impl SessionTransport {
     }
 }
 
-/// The half that reads.
 pub(crate) enum ReadHalf {
     Tcp(tcp::OwnedReadHalf),
     Tls(tokio::io::ReadHalf<TlsStream<TcpStream>>),
@@ -61,7 +59,6 @@ pub(crate) enum ReadHalf {
     Watched(WatchedHalf),
 }
 
-/// The half that writes.
 pub(crate) enum WriteHalf {
     Tcp(tcp::OwnedWriteHalf),
     Tls(tokio::io::WriteHalf<TlsStream<TcpStream>>),
@@ -69,7 +66,7 @@ pub(crate) enum WriteHalf {
     Shared(SharedSocket),
 }
 
-/// Passes the polls of an enum of streams on to the stream it holds.
+/// Implements `AsyncRead` for an enum of streams by delegating to its variants.
 macro_rules! pass_read {
     ($name:ident, $($variant:ident),*) => {
         impl AsyncRead for $name {

@@ -1,10 +1,10 @@
-//! Where to connect, as whom, and how: a connection string with all its values judged.
+//! Validated connection options: the server, the user and the connection settings.
 //!
-//! The parameters are libpq's, in libpq's spelling and with libpq's defaults, but for two: a
-//! connection that does not come about within 30 s fails (libpq waits for ever), and TCP
-//! keepalives begin after 30 s instead of two hours, because both processes must notice a dead
-//! peer by themselves. A parameter that is not known, or known and not supported, is an error that
-//! names it. Neither Debug nor Display shows a secret.
+//! Parameters have libpq's names and defaults, with two exceptions. A connection attempt times out
+//! after 30 s, whereas libpq waits forever. TCP keepalives start after 30 s instead of two hours,
+//! with 3 probes 10 s apart, because the producer and the consumer must detect a dead peer
+//! themselves. An unknown or unsupported parameter is an error that names it. Neither `Debug` nor
+//! `Display` shows a secret.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -23,18 +23,19 @@ use crate::options::standby::StandbyOptions;
 use crate::options::tls_options::TlsOptions;
 use crate::options::watch::FailoverWatch;
 
-/// Where servers put their socket: Debian's place, then PostgreSQL's own.
+/// The default socket directories: Debian's, then PostgreSQL's own.
 pub(crate) const DEFAULT_DIRECTORIES: [&str; 2] = ["/var/run/postgresql", "/tmp"];
 
 const PORT: u16 = 5432;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A server as it was named, before any name is resolved.
+/// A server as the user specified it, before name resolution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
-    /// Name, address or socket directory; empty: the default socket, then localhost.
+    /// A host name, address or socket directory. If empty, the default socket is used if it exists,
+    /// and otherwise localhost.
     pub name: String,
-    /// `hostaddr`: where to go, whatever the name resolves to.
+    /// `hostaddr`: the address to connect to, instead of resolving `name`.
     pub address: Option<IpAddr>,
     /// Port, also part of the socket's file name.
     pub port: u16,
@@ -59,7 +60,7 @@ impl fmt::Display for Host {
     }
 }
 
-/// Keepalives and time-outs of the socket.
+/// The keepalive and timeout settings of a TCP socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TcpOptions {
     pub keepalives: bool,
@@ -69,7 +70,7 @@ pub(crate) struct TcpOptions {
     pub user_timeout: Option<Duration>,
 }
 
-/// What is asked of channel binding.
+/// The `channel_binding` parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChannelBinding {
     Disable,
@@ -77,7 +78,7 @@ pub(crate) enum ChannelBinding {
     Require,
 }
 
-/// Ways to authenticate that the user allows (`require_auth`).
+/// The authentication methods that `require_auth` allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AllowedMethods {
     pub none: bool,
@@ -86,7 +87,7 @@ pub(crate) struct AllowedMethods {
     pub scram: bool,
 }
 
-/// A connection string, read and judged.
+/// A parsed and validated connection string.
 #[derive(Clone)]
 pub struct ConnectOptions {
     /// The parameters of the connection string itself.
@@ -103,7 +104,7 @@ pub struct ConnectOptions {
     pub(crate) application_name: Option<String>,
     pub(crate) options: Option<String>,
     pub(crate) connect_timeout: Option<Duration>,
-    /// How long a host of a list may take, if `connect_timeout` allows more.
+    /// The timeout for each host of a list, if it is shorter than `connect_timeout`.
     pub(crate) connect_limit: Option<Duration>,
     pub(crate) target: SessionTarget,
     pub(crate) shuffle_hosts: bool,
@@ -114,7 +115,8 @@ pub struct ConnectOptions {
 }
 
 impl ConnectOptions {
-    /// Reads a URL or `name=value` pairs; what is not given comes from the environment.
+    /// Parses a URL or `name=value` pairs. Missing parameters come from the service file or the
+    /// environment.
     pub fn parse(text: &str, environment: &Environment) -> Result<ConnectOptions, Error> {
         let mut given = GivenParameters::parse(text, environment)?;
         let user = match given
@@ -167,7 +169,6 @@ impl ConnectOptions {
         Ok(options)
     }
 
-    /// The database.
     pub fn database(&self) -> &str {
         &self.database
     }
@@ -178,29 +179,28 @@ impl ConnectOptions {
         format!("{}/{}", hosts.join(","), self.database)
     }
 
-    /// The role.
     pub fn user(&self) -> &str {
         &self.user
     }
 
-    /// What the session is called on the server; nothing without a name.
+    /// The session's `application_name`, or an empty string.
     pub fn application_name(&self) -> &str {
         self.application_name.as_deref().unwrap_or_default()
     }
 
-    /// The same server and role, another database.
+    /// Replaces the database, and keeps the server and the role.
     pub fn with_database(mut self, database: &str) -> ConnectOptions {
         database.clone_into(&mut self.database);
         self
     }
 
-    /// With this application name, unless the connection string had one.
+    /// Sets `application_name`, unless it is already set.
     pub fn with_default_application_name(mut self, name: &str) -> ConnectOptions {
         self.application_name.get_or_insert_with(|| name.to_owned());
         self
     }
 
-    /// Of several servers the primary, unless the connection string says which.
+    /// Requires the primary if there are several hosts and `target_session_attrs` is `any`.
     pub fn with_default_primary(mut self) -> ConnectOptions {
         if self.target == SessionTarget::Any && self.hosts.len() > 1 {
             self.target = SessionTarget::Primary;
@@ -208,14 +208,14 @@ impl ConnectOptions {
         self
     }
 
-    /// With this limit of sent bytes that nobody acknowledges, unless the connection string had
-    /// one.
+    /// Sets `tcp_user_timeout`, the time that sent data may stay unacknowledged, unless it is
+    /// already set.
     pub fn with_default_tcp_user_timeout(mut self, limit: Duration) -> ConnectOptions {
         self.tcp.user_timeout.get_or_insert(limit);
         self
     }
 
-    /// Gives up a silent host of a list after this time, whatever `connect_timeout` says.
+    /// Limits the time spent on each host of a list, even if `connect_timeout` is longer.
     pub fn with_connect_limit(mut self, limit: Duration) -> ConnectOptions {
         self.connect_limit = Some(limit);
         self
@@ -235,7 +235,7 @@ impl ConnectOptions {
         own.eq(others)
     }
 
-    /// The password for a host: given, or found in the password file.
+    /// The password for a host: the configured one, or else the one in the password file.
     pub(crate) fn password_for(&self, host: &Host) -> Option<String> {
         if self.password.is_some() {
             return self.password.clone();
@@ -274,7 +274,7 @@ impl fmt::Debug for ConnectOptions {
     }
 }
 
-/// Hosts, addresses and ports: lists that go together.
+/// Combines the parallel lists `host`, `hostaddr` and `port`.
 fn hosts(given: &mut GivenParameters<'_>) -> Result<Vec<Host>, Error> {
     let list = |text: Option<String>| -> Vec<String> {
         text.map_or_else(Vec::new, |text| {
@@ -329,7 +329,7 @@ fn connect_timeout(given: &mut GivenParameters<'_>) -> Result<Option<Duration>, 
     Ok(match given.number::<i64>("connect_timeout")? {
         None => Some(CONNECT_TIMEOUT),
         Some(seconds) => {
-            // Zero and below wait for ever, as libpq has it.
+            // As in libpq, zero or a negative value means no timeout.
             u64::try_from(seconds)
                 .ok()
                 .filter(|seconds| *seconds > 0)
@@ -384,7 +384,7 @@ fn allowed_methods(given: Option<String>) -> Result<AllowedMethods, Error> {
             "password" => &mut allowed.password,
             "md5" => &mut allowed.md5,
             "scram-sha-256" => &mut allowed.scram,
-            // Never used here, so never to be switched on or off.
+            // These methods are not implemented, so allowing or forbidding them has no effect.
             "gss" | "sspi" | "oauth" => continue,
             _ => {
                 return Err(Error::configuration(

@@ -1,14 +1,14 @@
-//! Connection strings: libpq's two spellings → pairs of parameter and value.
+//! Parses libpq's two connection string formats into parameter-value pairs.
 //!
-//! Syntax only; what a value means is judged in `connect_options`. Errors name the parameter or
-//! the place, never a value: a password may stand where it is not expected.
+//! Only the syntax is checked here, and `connect_options` validates the values. An error names the
+//! parameter or the position but never a value, which could be a misplaced password.
 
 use crate::error::Error;
 
-/// A parameter and what was given for it, in the order given.
+/// Parameters and their values, in the order given.
 pub(crate) type ConninfoPairs = Vec<(String, String)>;
 
-/// Reads either spelling.
+/// Parses a URL or `name=value` pairs.
 pub(crate) fn parse(text: &str) -> Result<ConninfoPairs, Error> {
     match strip_scheme(text) {
         Some(rest) => parse_url(rest),
@@ -21,7 +21,7 @@ fn strip_scheme(text: &str) -> Option<&str> {
         .or_else(|| text.strip_prefix("postgres://"))
 }
 
-/// `name = value` pairs; values may be quoted, and a backslash takes the next character as it is.
+/// Parses `name = value` pairs. Values may be quoted, and a backslash escapes the next character.
 fn parse_pairs(text: &str) -> Result<ConninfoPairs, Error> {
     let mut settings = ConninfoPairs::new();
     let mut rest = text.char_indices().peekable();
@@ -75,7 +75,7 @@ fn pair_value(
 /// `[user[:password]@][host[:port][,…]][/dbname][?name=value[&…]]`, all of it percent-encoded.
 fn parse_url(rest: &str) -> Result<ConninfoPairs, Error> {
     let mut settings = ConninfoPairs::new();
-    // A password may hold a "?" but no "/", as libpq has it.
+    // As in libpq, a password may contain "?" but not "/".
     let rest = match rest.find(['@', '/']) {
         Some(at) if rest[at..].starts_with('@') => {
             let (user, password) = match rest[..at].split_once(':') {
@@ -92,7 +92,8 @@ fn parse_url(rest: &str) -> Result<ConninfoPairs, Error> {
         Some((rest, query)) => (rest, Some(query)),
         None => (rest, None),
     };
-    // Most likely of a password that was not encoded: what follows would be shown as a host's name.
+    // This "@" probably comes from an unencoded password, part of which would then appear in
+    // messages as a host name.
     if rest.contains('@') {
         return Err(Error::Configuration {
             message: "unexpected \"@\" in the host or database of the connection string".to_owned(),
@@ -119,7 +120,7 @@ fn parse_url(rest: &str) -> Result<ConninfoPairs, Error> {
         };
         let name = decode(name, "a parameter's name")?;
         let value = decode(value, &name)?;
-        // What JDBC URLs say.
+        // JDBC URLs use `ssl=true`.
         match (name.as_str(), value.as_str()) {
             ("ssl", "true") => settings.push(("sslmode".to_owned(), "require".to_owned())),
             _ => settings.push((name, value)),

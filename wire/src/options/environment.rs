@@ -1,12 +1,12 @@
-//! What the process's surroundings say about connections: `PG…` variables, home, user.
+//! The connection defaults of a process: `PG…` variables, home directory and user name.
 //!
-//! A value like any other, so that parsing a connection string stays a function of its arguments.
+//! They are passed as a value, so that parsing a connection string depends only on its arguments.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// The variables libpq knows and the parameter each stands for.
+/// libpq's environment variables, and the parameter that each one sets.
 pub(crate) const VARIABLES: &[(&str, &str)] = &[
     ("PGAPPNAME", "application_name"),
     ("PGCHANNELBINDING", "channel_binding"),
@@ -39,7 +39,7 @@ pub(crate) const VARIABLES: &[(&str, &str)] = &[
     ("PGUSER", "user"),
 ];
 
-/// Surroundings of a process.
+/// The `PG…` variables, home directory and user name that supply connection defaults.
 #[derive(Clone, Default)]
 pub struct Environment {
     variables: BTreeMap<String, String>,
@@ -48,12 +48,12 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Nothing at all: only the connection string counts.
+    /// An environment without variables, home directory or user name.
     pub fn empty() -> Environment {
         Environment::default()
     }
 
-    /// The surroundings of this process.
+    /// Reads the environment of this process.
     pub fn of_process() -> Environment {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -67,33 +67,31 @@ impl Environment {
         }
     }
 
-    /// With this variable set.
     pub fn with_variable(mut self, name: &str, value: &str) -> Environment {
         self.variables.insert(name.to_owned(), value.to_owned());
         self
     }
 
-    /// With this home directory.
     pub fn with_home(mut self, home: impl Into<PathBuf>) -> Environment {
         self.home = Some(home.into());
         self
     }
 
-    /// With this name of the operating system's user.
+    /// Sets the name of the operating system user.
     pub fn with_user(mut self, user: &str) -> Environment {
         self.user = Some(user.to_owned());
         self
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
-        // libpq takes an empty variable for one that is not set.
+        // An empty variable is treated as unset.
         self.variables
             .get(name)
             .map(String::as_str)
             .filter(|value| !value.is_empty())
     }
 
-    /// A file of the home directory.
+    /// The path of a file in the home directory.
     pub(crate) fn home_file(&self, relative: &str) -> Option<PathBuf> {
         self.home.as_deref().map(|home: &Path| home.join(relative))
     }
@@ -104,13 +102,13 @@ impl Environment {
 }
 
 impl fmt::Debug for Environment {
-    /// Names only: values may be secrets.
+    /// Shows only the names, because values may be secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.variables.keys()).finish()
     }
 }
 
-/// The account's name, as the user database has it for the effective user.
+/// The name of the effective user in `/etc/passwd`.
 fn account() -> Option<String> {
     use std::os::unix::fs::MetadataExt;
     let uid = std::fs::metadata("/proc/self").ok()?.uid().to_string();

@@ -1,8 +1,8 @@
-//! Parameters as they were given: in the connection string, else in the service that it names, else
-//! in the environment.
+//! Looks up raw parameters: in the connection string, then in the service that it names, then in
+//! the environment.
 //!
-//! Owns the list of names that are known, and how a value becomes a word or a number. What the
-//! parameters mean together is judged where they are used.
+//! This module lists the known parameter names, and parses keywords and numbers. Callers validate
+//! combinations of parameters.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use crate::options::conninfo::{self, ConninfoPairs};
 use crate::options::environment::{Environment, VARIABLES};
 use crate::options::service;
 
-/// Parameters that libpq knows and that are read here.
+/// The libpq parameters that are accepted.
 const SUPPORTED: &[&str] = &[
     "application_name",
     "channel_binding",
@@ -52,7 +52,7 @@ const SUPPORTED: &[&str] = &[
     "user",
 ];
 
-/// Parameters that libpq knows and that are refused here.
+/// The libpq parameters that are rejected.
 const UNSUPPORTED: &[&str] = &[
     "gssdelegation",
     "gsslib",
@@ -72,7 +72,7 @@ const UNSUPPORTED: &[&str] = &[
     "sslpassword",
 ];
 
-/// What was given, in the string, by its service or by the environment.
+/// The parameters from the connection string, its service and the environment.
 pub(crate) struct GivenParameters<'a> {
     pub(super) settings: ConninfoPairs,
     service: ConninfoPairs,
@@ -80,7 +80,7 @@ pub(crate) struct GivenParameters<'a> {
 }
 
 impl<'a> GivenParameters<'a> {
-    /// Reads a connection string; a parameter that cannot be served is refused by name.
+    /// Parses a connection string, and rejects unknown and unsupported parameters.
     pub(crate) fn parse(
         text: &str,
         environment: &'a Environment,
@@ -100,13 +100,14 @@ impl<'a> GivenParameters<'a> {
         Ok(given)
     }
 
-    /// The last value given for a parameter; empty counts as not given.
+    /// The value from the first source that has the parameter. In the connection string, the last
+    /// occurrence wins. An empty value gives `None`, and hides the later sources.
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         let in_string = self.settings.iter().rev().find(|(given, _)| given == name);
         if let Some((_, value)) = in_string {
             return Some(value.clone()).filter(|value| !value.is_empty());
         }
-        // Of a file libpq takes the first.
+        // In a service file, libpq uses the first occurrence.
         let in_service = self.service.iter().find(|(given, _)| given == name);
         if let Some((_, value)) = in_service {
             return Some(value.clone()).filter(|value| !value.is_empty());
@@ -115,7 +116,7 @@ impl<'a> GivenParameters<'a> {
         self.environment.variable(variable).map(str::to_owned)
     }
 
-    /// A value out of a list; the first is the default.
+    /// Parses a parameter that must be one of `words`. The first is the default.
     pub(crate) fn one_of<T: Clone>(&mut self, name: &str, words: &[(&str, T)]) -> Result<T, Error> {
         let Some(value) = self.take(name) else {
             return words
@@ -146,7 +147,7 @@ impl<'a> GivenParameters<'a> {
         })
     }
 
-    /// A file of the user's home, for parameters that default to one.
+    /// The path of a file in the home directory, for parameters that default to one.
     pub(crate) fn home_file(&self, relative: &str) -> Option<PathBuf> {
         self.environment.home_file(relative)
     }
@@ -178,7 +179,7 @@ impl<'a> GivenParameters<'a> {
         Ok(())
     }
 
-    /// Parameters that are accepted because they ask for what is done anyway.
+    /// Validates the parameters whose accepted values have no effect.
     pub(crate) fn check_fixed(&mut self) -> Result<(), Error> {
         self.one_of("gssencmode", &[("prefer", ()), ("disable", ())])?;
         self.one_of(
@@ -189,7 +190,7 @@ impl<'a> GivenParameters<'a> {
     }
 }
 
-/// Words with commas between, each once.
+/// Joins the words with commas, without duplicates.
 fn list<'a>(words: impl Iterator<Item = &'a str>) -> String {
     let mut once: Vec<&str> = Vec::new();
     for word in words {

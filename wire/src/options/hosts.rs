@@ -28,7 +28,7 @@ impl ConnectOptions {
         self
     }
 
-    /// Takes `target_session_attrs=read-write` for `primary`, so that a database whose sessions are
+    /// Treats `target_session_attrs=read-write` as `primary`, so that a database whose sessions are
     /// only read-only by default stays reachable.
     pub fn with_primary_for_read_write(mut self) -> ConnectOptions {
         if self.target == SessionTarget::ReadWrite {

@@ -1,14 +1,14 @@
 //! The password file: `host:port:database:user:password` lines, first match wins.
 //!
-//! As libpq reads it: `*` matches anything, a backslash takes the next character as it is, lines
-//! that begin with `#` are comments, and a file that others may read is not used.
+//! The rules are libpq's: `*` matches anything, a backslash escapes the next character, lines that
+//! begin with `#` are comments, and a file with group or world access is ignored.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// What a line has to match.
+/// The connection parameters that a line must match.
 #[derive(Clone, Copy)]
 pub(crate) struct PassfileKey<'a> {
     pub host: &'a str,
@@ -17,16 +17,17 @@ pub(crate) struct PassfileKey<'a> {
     pub user: &'a str,
 }
 
-/// Files that are known not to be used: a process opens many connections and says so once.
+/// The ignored files that have been reported, so that a process warns only once about each.
 static UNUSED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// Whether this file is met for the first time.
+/// Records `file`, and returns whether it is new.
 fn is_news(known: &Mutex<BTreeSet<PathBuf>>, file: &Path) -> bool {
     let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
     known.insert(file.to_owned())
 }
 
-/// Looks the password up; a file that is not there, or that others may read, has none.
+/// Looks up the password. `None` if the file is missing, has group or world access, or has no
+/// match.
 pub(crate) fn look_up(file: &Path, wanted: PassfileKey<'_>) -> Option<String> {
     let metadata = std::fs::metadata(file).ok()?;
     let problem = if !metadata.is_file() {
@@ -67,7 +68,7 @@ fn find(text: &str, wanted: PassfileKey<'_>) -> Option<String> {
         })
 }
 
-/// The text up to the next colon that is not escaped, and what is behind it.
+/// Splits the text at the first unescaped colon.
 fn field(text: &str) -> (&str, Option<&str>) {
     let mut escaped = false;
     for (at, c) in text.char_indices() {

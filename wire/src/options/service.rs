@@ -1,7 +1,7 @@
-//! The service file: parameters of a connection under a name, `[name]` and `parameter=value` lines.
+//! The connection service file: `[name]` sections of `parameter=value` lines.
 //!
-//! Looked for as libpq does: in the file that is named, else in the home directory's, and behind
-//! either in the system's. Errors name the file and the line, never a value.
+//! As in libpq, the specified file is searched first, or else the one in the home directory, and
+//! then the system-wide file. Errors name the file and the line, never a value.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,10 @@ use crate::error::Error;
 use crate::options::conninfo::ConninfoPairs;
 use crate::options::environment::Environment;
 
-/// Where Debian's libpq has the system's files, unless `PGSYSCONFDIR` says otherwise.
+/// The directory of the system-wide file in Debian's libpq. `PGSYSCONFDIR` overrides it.
 const SYSTEM_DIRECTORY: &str = "/etc/postgresql-common";
 
-/// What the service gives, in the order of its lines.
+/// The parameters of the service, in file order.
 pub(crate) fn look_up(
     name: &str,
     file: Option<&str>,
@@ -20,7 +20,7 @@ pub(crate) fn look_up(
 ) -> Result<ConninfoPairs, Error> {
     let own = match file {
         Some(file) => Some(PathBuf::from(file)),
-        // It need not be there.
+        // The default file is optional.
         None => environment
             .home_file(".pg_service.conf")
             .filter(|own| own.exists()),

@@ -1,6 +1,6 @@
-//! `target_session_attrs`: which kind of server is wanted, and whether a session is on one.
+//! `target_session_attrs`: the required kind of server, and whether a server matches it.
 
-/// The kind of server that is wanted.
+/// A value of `target_session_attrs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionTarget {
     Any,
@@ -11,7 +11,7 @@ pub(crate) enum SessionTarget {
     PreferStandby,
 }
 
-/// What a server says of itself.
+/// The properties of a server that `target_session_attrs` tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServerState {
     /// `default_transaction_read_only` is on.
@@ -21,11 +21,11 @@ pub(crate) struct ServerState {
 }
 
 impl ServerState {
-    /// Asks a server that does not report it by itself.
+    /// Reads the state if the startup parameters do not report it, or may be stale.
     pub(crate) const QUERY: &str = "SELECT (current_setting('default_transaction_read_only') = \
         'on')::text, pg_catalog.pg_is_in_recovery()::text";
 
-    /// As PostgreSQL 14 and later report it with the first parameters.
+    /// Reads the state from the parameters that PostgreSQL 14 and later report at startup.
     pub(crate) fn reported<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> Option<ServerState> {
         Some(ServerState {
             read_only: parameter("default_transaction_read_only")? == "on",
@@ -44,7 +44,7 @@ impl SessionTarget {
         ("prefer-standby", SessionTarget::PreferStandby),
     ];
 
-    /// The kind to look for among all hosts, and the kind for a second round.
+    /// The target to try on all hosts first, and the fallback target, if any.
     pub(crate) fn rounds(self) -> (SessionTarget, Option<SessionTarget>) {
         match self {
             SessionTarget::PreferStandby => (SessionTarget::Standby, Some(SessionTarget::Any)),
@@ -52,7 +52,7 @@ impl SessionTarget {
         }
     }
 
-    /// Why a server is not what is wanted, in libpq's words.
+    /// libpq's message for a server that does not match this target, or `None` if it matches.
     pub(crate) fn refusal(self, state: ServerState) -> Option<&'static str> {
         let read_only = state.read_only || state.standby;
         match self {

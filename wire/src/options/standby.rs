@@ -1,10 +1,10 @@
-//! The standby that accompanies a primary's options. A connection never goes there by itself.
+//! The options of a standby, attached to those of its primary. Callers connect to it explicitly.
 
 use std::sync::Arc;
 
 use crate::options::connect_options::ConnectOptions;
 
-/// A standby that takes reads off its primary.
+/// A standby that serves reads in place of its primary.
 pub(crate) struct StandbyOptions {
     options: ConnectOptions,
     has_slot: bool,

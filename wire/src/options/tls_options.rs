@@ -1,7 +1,6 @@
-//! What is asked of TLS: libpq's `ssl…` parameters, read and checked against each other.
+//! Parses libpq's `ssl…` parameters, and checks that they are consistent.
 //!
-//! No file is opened here; that is done when a connection is made, so that a certificate that was
-//! renewed is found by the next connection.
+//! Files are opened only when connecting, so that the next connection uses a renewed certificate.
 
 use std::path::PathBuf;
 
@@ -22,35 +21,33 @@ pub(crate) enum SslMode {
 /// Where trusted certificates come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TrustRoots {
-    /// `sslrootcert` named this file: it must be there.
+    /// The file that `sslrootcert` specifies. It must exist.
     File(PathBuf),
-    /// The default file: used when it is there.
+    /// The default file, which is used if it exists.
     DefaultFile(PathBuf),
-    /// The system's.
+    /// The system's trust store.
     System,
     /// There is no home directory to look in.
     Nowhere,
 }
 
-/// A version of TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TlsVersion {
     V1_2,
     V1_3,
 }
 
-/// All of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsOptions {
     pub mode: SslMode,
     pub direct: bool,
     pub roots: TrustRoots,
     pub certificate: Option<PathBuf>,
-    /// True when the certificate was named, so that it must be there.
+    /// `sslcert` was specified, so the file must exist.
     pub certificate_named: bool,
     pub key: Option<PathBuf>,
     pub revoked: Option<PathBuf>,
-    /// True when the list was named, so that it must be there.
+    /// `sslcrl` was specified, so the file must exist.
     pub revoked_named: bool,
     pub send_name: bool,
     pub version_min: TlsVersion,
@@ -89,7 +86,7 @@ impl TlsOptions {
                 &[
                     ("TLSv1.2", TlsVersion::V1_2),
                     ("TLSv1.3", TlsVersion::V1_3),
-                    // Older ones may be asked for and are not spoken.
+                    // Older versions are accepted as the minimum, but never negotiated.
                     ("TLSv1", TlsVersion::V1_2),
                     ("TLSv1.1", TlsVersion::V1_2),
                 ],

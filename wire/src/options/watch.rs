@@ -45,7 +45,7 @@ pub(crate) struct FailoverWatch(Arc<Mutex<WatchState>>);
 #[derive(Default)]
 pub(crate) struct WatchState {
     pub sockets: Vec<Weak<WatchedSocket>>,
-    /// It runs while there are sessions.
+    /// The watch task, which runs while there are sessions.
     pub task: Option<JoinHandle<()>>,
     /// The server refuses to report its timeline, so it is not asked again.
     pub is_unsupported: bool,

@@ -1,9 +1,9 @@
-//! Backend messages: bytes of the server → one closed enum.
+//! Decodes the server's bytes into backend messages.
 //!
-//! The decoder is total: it consumes every byte of a message or refuses it, naming the kind of
-//! the message. It neither reads nor writes sockets. Bodies that are handed on (rows, copy data)
-//! are slices of the receive buffer, never copies; messages without a body cost no reference
-//! count, and a CommandComplete is read in place, because a worker reads one for each change.
+//! The decoder does no I/O. It either consumes a whole message or rejects it with an error that
+//! names its type. Rows and copy data are slices of the receive buffer, not copies. Messages
+//! without a body need no reference count. CommandComplete is parsed in place, because a worker
+//! reads one for each change.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::error::Error;
 use crate::error::server_error::ServerError;
 
-/// Length of the kind byte and the length word.
+/// The length of a message's type byte and length field.
 pub(crate) const HEADER_BYTES: usize = 5;
 /// The longest message that is accepted; PostgreSQL's own limit for a row is 1 GB.
 pub(crate) const MESSAGE_BYTES_MAX: usize = (1 << 30) + (1 << 20);
@@ -20,20 +20,16 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = (1 << 30) + (1 << 20);
 /// A message of the server after authentication.
 #[derive(Clone, Debug, PartialEq)]
 pub enum BackendMessage {
-    /// Process id and secret key, for a cancel request.
+    /// The process ID and secret key for cancel requests.
     BackendKeyData {
-        /// Process id of the backend.
         process_id: i32,
-        /// The secret that a cancel request has to know.
+        /// The key that a cancel request must include.
         secret_key: Bytes,
     },
-    /// A Bind was done.
     BindComplete,
-    /// A Close was done.
     CloseComplete,
-    /// A statement was done.
     CommandComplete(CommandTag),
-    /// Copy data of either direction.
+    /// A chunk of COPY or replication data.
     CopyData(Bytes),
     /// The server sends no more copy data.
     CopyDone,
@@ -43,35 +39,29 @@ pub enum BackendMessage {
     CopyOutResponse,
     /// Copy data in both directions: replication.
     CopyBothResponse,
-    /// A row.
     DataRow(DataRow),
     /// The statement was empty.
     EmptyQueryResponse,
-    /// A statement failed, or the session.
+    /// The statement or the session failed.
     ErrorResponse(Box<ServerError>),
     /// The statement returns no rows.
     NoData,
-    /// Something to know.
     NoticeResponse(Box<ServerError>),
-    /// NOTIFY of another session.
+    /// A NOTIFY on a channel that this session listens on.
     NotificationResponse {
-        /// Who notified.
+        /// The process ID of the notifying backend.
         process_id: i32,
-        /// The channel.
         channel: String,
-        /// The payload.
         payload: String,
     },
     /// Types of a statement's parameters.
     ParameterDescription(Vec<u32>),
-    /// A setting and its value now.
+    /// The current value of a setting that the server reports.
     ParameterStatus {
-        /// The setting.
+        /// The name of the setting.
         name: String,
-        /// Its value.
         value: String,
     },
-    /// A Parse was done.
     ParseComplete,
     /// An Execute reached its row limit.
     PortalSuspended,
@@ -81,18 +71,18 @@ pub enum BackendMessage {
     RowDescription(Vec<Field>),
 }
 
-/// Where the session stands, as ReadyForQuery says.
+/// The transaction status in ReadyForQuery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionStatus {
     /// `I`: outside a transaction block.
     Idle,
-    /// `T`: inside one.
+    /// `T`: inside a transaction block.
     InTransaction,
-    /// `E`: inside one that failed; only ROLLBACK helps.
+    /// `E`: inside a failed transaction block, which must be rolled back.
     Failed,
 }
 
-/// What a statement was, without its row count.
+/// The command in a command tag, without its row count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Begin,
@@ -109,16 +99,15 @@ pub enum Command {
     TruncateTable,
     Copy,
     Set,
-    /// Any other, in the server's words.
+    /// Any other command, as the server spells it.
     Other(Box<str>),
 }
 
 /// The tag of a CommandComplete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandTag {
-    /// What was done.
     pub command: Command,
-    /// To how many rows; nothing where the tag has no count.
+    /// The number of affected rows, if the tag has one.
     pub rows: Option<u64>,
 }
 
@@ -127,7 +116,7 @@ impl CommandTag {
         let (words, rows) = split_count(text);
         let command = match words {
             b"UPDATE" => Command::Update,
-            // The word before the count is the oid of WITH OIDS times, always zero.
+            // The number before the count was the row's OID in tables WITH OIDS. It is always 0.
             b"INSERT 0" => Command::Insert,
             b"DELETE" => Command::Delete,
             b"SELECT" => Command::Select,
@@ -199,10 +188,10 @@ impl fmt::Display for CommandTag {
     }
 }
 
-/// A row: columns are looked up in its bytes when they are asked for.
+/// A result row. Its columns are located on demand.
 #[derive(Clone, PartialEq)]
 pub struct DataRow {
-    /// Count word, then for each column its length (-1: NULL) and bytes. Checked when parsed.
+    /// The column count, then each column's length (-1 for NULL) and bytes. `parse` validates it.
     body: Bytes,
     columns: u16,
 }
@@ -220,12 +209,10 @@ impl DataRow {
         rest.is_empty().then_some(DataRow { body, columns })
     }
 
-    /// Number of columns.
     pub fn len(&self) -> usize {
         usize::from(self.columns)
     }
 
-    /// True for a row without columns.
     pub fn is_empty(&self) -> bool {
         self.columns == 0
     }
@@ -254,7 +241,7 @@ impl DataRow {
 }
 
 impl fmt::Debug for DataRow {
-    /// Values do not belong into logs.
+    /// Omits the values, which must not appear in logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -268,23 +255,20 @@ impl fmt::Debug for DataRow {
 /// A column of a RowDescription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Name of the column.
     pub name: String,
-    /// Table it comes from, or 0.
+    /// The column's table, or 0.
     pub table_oid: u32,
-    /// Attribute number there, or 0.
+    /// The column's attribute number in that table, or 0.
     pub attribute: i16,
-    /// Type of the value.
     pub type_oid: u32,
     /// Length of the type; negative for variable length.
     pub type_length: i16,
-    /// Modifier of the type.
     pub type_modifier: i32,
-    /// True when the value comes in binary.
+    /// The value is in binary format.
     pub binary: bool,
 }
 
-/// The kind and the body length of the message that the buffer begins with.
+/// The type and the body length of the first message in the buffer.
 pub(crate) fn header(buffer: &[u8]) -> Result<Option<(u8, usize)>, Error> {
     let Some((&[kind, a, b, c, d], _)) = buffer.split_first_chunk::<HEADER_BYTES>() else {
         return Ok(None);
@@ -338,7 +322,7 @@ fn without_body(kind: u8) -> Option<BackendMessage> {
     })
 }
 
-/// The small messages of the hot path.
+/// Parses the small messages of the hot path without splitting the buffer.
 fn in_place(kind: u8, body: &[u8]) -> Option<BackendMessage> {
     match (kind, body) {
         (b'C', [text @ .., 0]) => Some(BackendMessage::CommandComplete(CommandTag::parse(text)?)),
@@ -389,7 +373,7 @@ fn with_body(kind: u8, body: Bytes) -> Option<BackendMessage> {
         },
         b't' => {
             let count = rest.try_get_i16().ok()?;
-            // The count is a 16-bit word that may pass 32767 parameters.
+            // The count is unsigned: a statement may have more than 32767 parameters.
             let types = (0..count as u16)
                 .map(|_| rest.try_get_u32().ok())
                 .collect::<Option<_>>();
@@ -405,7 +389,7 @@ fn with_body(kind: u8, body: Bytes) -> Option<BackendMessage> {
     rest.is_empty().then_some(message)
 }
 
-/// Format codes of a copy: no use is made of them.
+/// Skips the format codes of a COPY response.
 fn copy_formats(rest: &mut &[u8]) -> Option<()> {
     let _overall = rest.try_get_u8().ok()?;
     let columns = usize::try_from(rest.try_get_i16().ok()?).ok()?;
@@ -425,7 +409,7 @@ fn field(rest: &mut &[u8]) -> Option<Field> {
     })
 }
 
-/// A C string.
+/// Consumes a zero-terminated string.
 fn text(rest: &mut &[u8]) -> Option<String> {
     let end = rest.iter().position(|&byte| byte == 0)?;
     let text = String::from_utf8_lossy(&rest[..end]).into_owned();

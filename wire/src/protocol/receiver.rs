@@ -1,11 +1,11 @@
 //! The reading half of a session.
 //!
-//! Owns the receive buffer and hands out whole messages. A call that is dropped in the middle
-//! loses nothing: bytes are kept where the next call finds them. A message of 100 MB is read into
-//! room of its own size, made once, so nothing is copied twice.
+//! It owns the receive buffer and returns whole messages. Its calls are cancel safe: bytes already
+//! read stay in the buffer. The buffer grows once to fit a large message, so nothing is copied
+//! twice.
 //!
-//! An ErrorResponse is a message like others, not an error of this half. When the server ends the
-//! session it says why first: that message comes out before `Error::Closed`.
+//! An ErrorResponse is returned as a message, not as an error. If the server reports why it ends
+//! the session, that message is returned before `Error::Closed`.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::net::watched::WatchedHalf;
 use crate::options::watch::WatchedSocket;
 use crate::protocol::message::{self, BackendMessage, HEADER_BYTES};
 
-/// Room made for each read unless told otherwise.
+/// The default buffer space reserved for each read.
 const READ_BYTES: usize = 64 * 1024;
 
 /// Reads what the server sends.
@@ -27,7 +27,7 @@ pub struct Receiver {
     half: ReadHalf,
     buffer: BytesMut,
     read_bytes: usize,
-    /// Room for a large message was made and is still there.
+    /// The buffer was enlarged for a large message, and has not been shrunk yet.
     is_large: bool,
     ended: bool,
 }
@@ -50,12 +50,12 @@ impl Receiver {
         self
     }
 
-    /// The socket, and what was read from it and not taken.
+    /// The socket, and the buffered bytes that have not been consumed.
     pub(crate) fn into_half(self) -> (ReadHalf, Bytes) {
         (self.half, self.buffer.freeze())
     }
 
-    /// Makes so much room for each read.
+    /// Sets the buffer space reserved for each read.
     pub(crate) fn set_read_bytes(&mut self, read_bytes: usize) {
         self.read_bytes = read_bytes;
     }
@@ -115,7 +115,8 @@ impl Receiver {
         Ok(is_full)
     }
 
-    /// Reads once from the socket into the buffer, at least one byte, and says how many.
+    /// Reads once from the socket into the buffer. Returns the number of bytes, which is at least
+    /// 1.
     pub async fn fill(&mut self) -> Result<usize, Error> {
         if self.ended {
             return Err(Error::Closed { source: None });
@@ -134,7 +135,7 @@ impl Receiver {
         }
     }
 
-    /// Why the server ended the session, if it said so; for a session on which writing failed.
+    /// Reads on until the server's fatal error, if it sent one. Use it after a write has failed.
     pub async fn farewell(&mut self) -> Option<Box<ServerError>> {
         loop {
             match self.next().await {
@@ -147,7 +148,7 @@ impl Receiver {
         }
     }
 
-    /// Bytes that are read and not yet taken.
+    /// The number of buffered bytes that have not been consumed.
     pub fn buffered_bytes(&self) -> usize {
         self.buffer.len()
     }
@@ -158,7 +159,7 @@ impl Receiver {
             None => 0,
         };
         if self.is_large && missing == 0 && self.buffer.len() < self.read_bytes {
-            // The room of a large message would otherwise be kept for good.
+            // Release the memory of a large message, which would otherwise be kept forever.
             let mut small = BytesMut::with_capacity(self.buffer.len() + self.read_bytes);
             small.extend_from_slice(&self.buffer);
             self.buffer = small;
@@ -166,7 +167,7 @@ impl Receiver {
         }
         let spare = self.buffer.capacity() - self.buffer.len();
         if missing > spare {
-            // The whole message in one piece, and a little of what follows.
+            // Reserve space for the whole message at once.
             self.buffer.reserve(missing.max(self.read_bytes));
             self.is_large |= missing > self.read_bytes;
         } else if missing == 0 && spare < self.read_bytes / 4 {
@@ -189,7 +190,7 @@ mod tests {
     fn pair() -> (Receiver, UnixStream) {
         let (near, far) = UnixStream::pair().unwrap();
         let (read, write) = SessionTransport::Unix(near).split();
-        // Nobody writes on this side.
+        // The test does not write on this side.
         drop(write);
         (Receiver::new(read, BytesMut::new()), far)
     }
@@ -226,7 +227,7 @@ mod tests {
         }
     }
 
-    /// The room for a large message is made once, and given back with it.
+    /// The buffer grows once for a large message, and shrinks afterwards.
     #[tokio::test]
     async fn a_large_message_is_read_in_one_piece() {
         const LARGE_BYTES: usize = 32 * 1024 * 1024;

@@ -1,16 +1,16 @@
-//! The writing half of a session: messages are collected and leave in one write.
+//! The writing half of a session. It buffers messages and sends them in batches.
 //!
-//! Every method but `send` only appends to the buffer; `send` writes all of it with as few system
-//! calls as the kernel allows. A `send` that is dropped in the middle keeps the rest for the next
-//! one. Encoding costs no allocation once the buffer has grown.
+//! The message methods only append to the buffer. `send` writes all of it in as few system calls as
+//! possible. It is cancel safe: the next call writes the rest. Encoding does not allocate once the
+//! buffer has grown.
 //!
-//! What cannot be encoded (a zero byte in a name, a message beyond the protocol's limit) spoils
-//! the sender: `send` reports it and nothing leaves any more, since a burst without one of its
-//! messages would be another burst.
+//! A message that cannot be encoded (a zero byte in a name, or a length over the protocol's limit)
+//! poisons the sender. `send` then fails and writes nothing more, because a batch with a missing
+//! message would have a different effect.
 //!
-//! Deadlock to know: a server that waits for us to read its answers does not read what we write.
-//! A task that both reads and writes sends its bursts with `send_reading`, which keeps reading
-//! into the receiver's buffer while it writes.
+//! A server that is blocked on sending its responses stops reading, which can cause a deadlock. A
+//! task that both reads and writes must therefore use `send_reading`, which fills the receiver's
+//! buffer while it writes.
 
 use std::collections::VecDeque;
 
@@ -22,10 +22,10 @@ use crate::net::transport::WriteHalf;
 use crate::protocol::message::MESSAGE_BYTES_MAX;
 use crate::protocol::receiver::Receiver;
 
-/// Room that is kept between bursts; what a larger burst needed is given back.
+/// The buffer capacity that is kept between batches. Any excess is released.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
 
-/// How a value travels.
+/// The wire format of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// PostgreSQL's text form.
@@ -39,7 +39,7 @@ pub struct Sender {
     half: WriteHalf,
     buffer: Vec<u8>,
     sent_bytes: usize,
-    /// Values that go out from where they lie, each before what stands at that place of the buffer.
+    /// Values that are sent without being copied, each with the buffer offset that it precedes.
     shared: VecDeque<(usize, Bytes)>,
     refused: Option<&'static str>,
 }
@@ -55,7 +55,6 @@ impl Sender {
         }
     }
 
-    /// The socket.
     pub(crate) fn into_half(self) -> WriteHalf {
         self.half
     }
@@ -65,7 +64,7 @@ impl Sender {
         self.message(b'Q', |body| body.c_string(sql));
     }
 
-    /// Parse: prepares a statement under a name; types not given are found by the server.
+    /// Parse: prepares a named statement. The server infers the types that are not given.
     pub fn parse(&mut self, name: &str, sql: &str, types: &[u32]) {
         self.message(b'P', |body| {
             body.c_string(name);
@@ -138,7 +137,7 @@ impl Sender {
         });
     }
 
-    /// Close: forgets a prepared statement.
+    /// Close: deallocates a prepared statement.
     pub fn close_statement(&mut self, name: &str) {
         self.message(b'C', |body| {
             body.bytes(b"S");
@@ -146,17 +145,17 @@ impl Sender {
         });
     }
 
-    /// Flush: the server sends what it has, without ending the implicit transaction.
+    /// Flush: makes the server send its pending output, without ending the implicit transaction.
     pub fn flush_request(&mut self) {
         self.buffer.extend_from_slice(&[b'H', 0, 0, 0, 4]);
     }
 
-    /// Sync: ends the burst; the server answers ReadyForQuery, after an error only then.
+    /// Sync: ends a batch. The server answers with ReadyForQuery. After an error, it skips all
+    /// messages up to this one.
     pub fn sync(&mut self) {
         self.buffer.extend_from_slice(&[b'S', 0, 0, 0, 4]);
     }
 
-    /// CopyData.
     pub fn copy_data(&mut self, data: &[u8]) {
         self.message(b'd', |body| body.bytes(data));
     }
@@ -166,7 +165,7 @@ impl Sender {
         self.buffer.extend_from_slice(&[b'c', 0, 0, 0, 4]);
     }
 
-    /// CopyFail: the copy is given up, for this reason.
+    /// CopyFail: aborts the copy with this reason.
     pub fn copy_fail(&mut self, reason: &str) {
         self.message(b'f', |body| body.c_string(reason));
     }
@@ -176,18 +175,18 @@ impl Sender {
         self.buffer.extend_from_slice(&[b'X', 0, 0, 0, 4]);
     }
 
-    /// Bytes collected and not yet written.
+    /// The number of queued bytes that have not been written.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len() - self.sent_bytes + self.shared_bytes(0)
     }
 
-    /// Bytes of the shared values behind a place of the buffer.
+    /// The total length of the shared values at or after the buffer offset `start`.
     fn shared_bytes(&self, start: usize) -> usize {
         let behind = self.shared.iter().rev().take_while(|(at, _)| *at >= start);
         behind.map(|(_, value)| value.len()).sum()
     }
 
-    /// Writes all that was collected.
+    /// Writes all queued messages.
     pub async fn send(&mut self) -> Result<(), Error> {
         if let Some(reason) = self.refused {
             return Err(Error::Protocol(reason.to_owned()));
@@ -218,10 +217,10 @@ impl Sender {
         Ok(())
     }
 
-    /// Writes all that was collected and reads into the receiver's buffer meanwhile.
+    /// Writes all queued messages, and meanwhile reads into the receiver's buffer.
     ///
-    /// For a task that owns both halves: whatever the burst's length, it cannot come to a stand
-    /// with the server. An error of the receiver is left for its next read.
+    /// A task that owns both halves can send a batch of any length this way without a deadlock. A
+    /// read error is left for the receiver's next read.
     pub async fn send_reading(&mut self, receiver: &mut Receiver) -> Result<(), Error> {
         let mut reading = true;
         let sending = self.send();
@@ -235,14 +234,14 @@ impl Sender {
         }
     }
 
-    /// Ends the session in the ordinary way.
+    /// Sends Terminate and shuts down the socket.
     pub async fn close(mut self) -> Result<(), Error> {
         self.terminate();
         self.send().await?;
         self.half.shutdown().await.map_err(Error::lost)
     }
 
-    /// The message that began at a place of the buffer is taken back.
+    /// Drops the shared values of a discarded message that began at the buffer offset `start`.
     fn forget_shared(&mut self, start: usize) {
         self.shared.retain(|(at, _)| *at < start);
     }
@@ -293,14 +292,14 @@ impl<'a> MessageBody<'a> {
         }
     }
 
-    /// Writes the length, or takes the message back and says why.
+    /// Writes the length, or discards the message and returns the reason.
     fn end(self) -> Option<&'static str> {
         end_message(self.buffer, self.start, 0, self.refused)
     }
 }
 
-/// Writes the length of the message that began at `start`, some of whose bytes lie elsewhere, or
-/// takes it back.
+/// Writes the length of the message that began at `start`, including `shared_bytes` outside the
+/// buffer. If the message is invalid, discards it and returns the reason.
 fn end_message(
     buffer: &mut Vec<u8>,
     start: usize,
@@ -319,7 +318,7 @@ fn end_message(
     refused
 }
 
-/// A Bind whose parameters are being written. Dropped without `finish`, it was never there.
+/// A Bind message whose parameters are being written. Dropping it without `finish` discards it.
 pub struct Bind<'a> {
     sender: &'a mut Sender,
     start: usize,
@@ -330,7 +329,6 @@ pub struct Bind<'a> {
 }
 
 impl Bind<'_> {
-    /// NULL.
     pub fn null(&mut self) {
         self.count += 1;
         self.sender
@@ -338,17 +336,17 @@ impl Bind<'_> {
             .extend_from_slice(&(-1_i32).to_be_bytes());
     }
 
-    /// A value in the parameter's format.
+    /// Adds a value, which must be in the parameter's format.
     pub fn value(&mut self, value: &[u8]) {
         self.count += 1;
-        // Beyond 1 GB the whole message is refused, whatever stands in this word.
+        // The cast may truncate, but `finish` rejects any message over 1 GB.
         self.sender
             .buffer
             .extend_from_slice(&(value.len() as u32).to_be_bytes());
         self.sender.buffer.extend_from_slice(value);
     }
 
-    /// A large value, which is not copied: it goes out from where it lies.
+    /// Adds a large value without copying it into the buffer.
     pub fn shared(&mut self, value: Bytes) {
         if value.is_empty() {
             return self.value(&[]);
@@ -359,7 +357,7 @@ impl Bind<'_> {
         self.sender.shared.push_back((buffer.len(), value));
     }
 
-    /// A value that is written by the callee, for what has to be formatted anyway.
+    /// Adds a value that `write` formats directly into the buffer.
     pub fn value_with(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         self.count += 1;
         let at = self.sender.buffer.len();
@@ -413,7 +411,7 @@ mod tests {
     use super::*;
     use crate::net::transport::SessionTransport;
 
-    /// What leaves the socket after these calls.
+    /// The bytes that the sender writes after these calls.
     async fn sent(calls: impl FnOnce(&mut Sender)) -> Result<Vec<u8>, String> {
         let (near, mut far) = UnixStream::pair().unwrap();
         let (_read, write) = SessionTransport::Unix(near).split();
@@ -485,7 +483,7 @@ mod tests {
         .await;
     }
 
-    /// A Bind of these values, each with a small one behind it.
+    /// A Bind of these values, each followed by a small one.
     fn bind<'a>(sender: &'a mut Sender, values: [&Bytes; 3], is_shared: bool) -> Bind<'a> {
         let mut bind = sender.bind_with("a", &[]);
         for value in values {
@@ -498,7 +496,7 @@ mod tests {
         bind
     }
 
-    /// More than a socket takes at once, and one that is given up between them.
+    /// The values exceed the socket's buffer, and one Bind is discarded between two others.
     #[tokio::test]
     async fn shared_values_go_out_in_their_place() {
         let large = |byte: u8| Bytes::from(vec![byte; 3_000_000]);
@@ -517,7 +515,7 @@ mod tests {
                 let mut bytes = Vec::new();
                 far.read_to_end(&mut bytes).await.map(|_| bytes)
             });
-            // Given up again and again, as by somebody who has something else to do.
+            // Cancel `send` repeatedly, as a caller's `select!` would.
             while tokio::time::timeout(Duration::from_micros(50), sender.send())
                 .await
                 .is_err()

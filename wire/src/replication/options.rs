@@ -1,8 +1,8 @@
-//! What is asked of a slot when it is created and when it is read, written as commands.
+//! Builds the commands that create a slot and start replication.
 //!
-//! Pure: options and a server's version in, the text of the command out. What a version does not
-//! know is refused by name here, before anything is sent. Names are quoted for the replication
-//! grammar, which knows double-quoted identifiers and single-quoted strings without escapes.
+//! This module does no I/O. It rejects an option that the server's version does not support before
+//! anything is sent. Names are quoted for the replication grammar, which has double-quoted
+//! identifiers and single-quoted strings without backslash escapes.
 
 use walbraid_schemas::Lsn;
 use walbraid_schemas::sql::quote::identifier;
@@ -10,54 +10,51 @@ use walbraid_schemas::sql::quote::identifier;
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;
 
-/// How transactions arrive that are still open.
+/// Whether the server streams transactions that are in progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Streaming {
-    /// Not at all: the server keeps them until they commit.
+    /// The server buffers each transaction until it commits.
     #[default]
     Off,
-    /// In blocks, when they pass `logical_decoding_work_mem`.
+    /// The server streams a transaction once it exceeds `logical_decoding_work_mem`.
     On,
-    /// The same, with what an apply worker needs to start before the commit.
+    /// Like `On`, with the extra information that parallel apply needs.
     Parallel,
 }
 
-/// Which changes the server leaves out.
+/// The `origin` option of pgoutput.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OriginFilter {
-    /// None: changes of any origin are sent.
+    /// Sends changes regardless of their origin.
     #[default]
     Any,
-    /// Those that have an origin.
+    /// Sends only changes that have no origin.
     None,
 }
 
-/// START_REPLICATION of a logical slot that pgoutput decodes.
+/// The options of START_REPLICATION for a logical slot that uses pgoutput.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationOptions {
-    /// The slot.
     pub slot: String,
-    /// Where to start; `0/0` and everything before the confirmed position start there.
+    /// The start position. If it is `0/0` or before the slot's confirmed position, the server
+    /// starts at the confirmed position.
     pub start_lsn: Lsn,
     /// 1 to 4; see [`ReplicationOptions::newest_protocol`].
     pub protocol_version: u32,
-    /// Publications by name.
     pub publications: Vec<String>,
-    /// Open transactions.
     pub streaming: Streaming,
-    /// Two-phase transactions at their PREPARE.
+    /// Sends two-phase transactions at PREPARE.
     pub two_phase: bool,
-    /// Messages of `pg_logical_emit_message`.
+    /// Sends the messages of `pg_logical_emit_message`.
     pub messages: bool,
-    /// Values in binary.
+    /// Sends values in binary format.
     pub binary: bool,
-    /// Filter by origin.
     pub origin: OriginFilter,
 }
 
 impl ReplicationOptions {
-    /// All of these publications from the confirmed position, with the newest protocol the server
-    /// has, and with messages.
+    /// Options that read these publications from the confirmed position, with logical messages and
+    /// the newest protocol that the server supports.
     pub fn new(version: ServerVersion, slot: &str, publications: &[String]) -> ReplicationOptions {
         ReplicationOptions {
             slot: slot.to_owned(),
@@ -82,7 +79,7 @@ impl ReplicationOptions {
         }
     }
 
-    /// The command, or what the server is too old for.
+    /// Builds the command. Fails if an option is invalid or the server is too old for it.
     pub fn command(&self, version: ServerVersion) -> Result<String, Error> {
         self.check(version)?;
         let options: Vec<String> = self
@@ -110,7 +107,7 @@ impl ReplicationOptions {
             ("publication_names", names.join(",")),
         ];
         match self.streaming {
-            // Said nothing, it is off; servers before 16 know no other word than true and false.
+            // Off is the server's default.
             Streaming::Off => {}
             Streaming::On => options.push(("streaming", "on".to_owned())),
             Streaming::Parallel => options.push(("streaming", "parallel".to_owned())),
@@ -181,35 +178,35 @@ impl ReplicationOptions {
     }
 }
 
-/// What becomes of the snapshot that goes with a new slot.
+/// What the server does with the snapshot of a new slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Snapshot {
-    /// It is exported; the name is valid until the next command of the session.
+    /// Exports it. The name is valid until the session's next command.
     Export,
-    /// The session's open transaction uses it.
+    /// Uses it in the session's open transaction.
     Use,
-    /// It is dropped.
+    /// Discards it.
     #[default]
     Nothing,
 }
 
-/// CREATE_REPLICATION_SLOT.
+/// The options of CREATE_REPLICATION_SLOT.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotOptions {
-    /// Dropped at the end of the session.
+    /// The slot is dropped at the end of the session.
     pub temporary: bool,
-    /// Decodes PREPARE at its time.
+    /// The slot decodes two-phase transactions at PREPARE.
     pub two_phase: bool,
-    /// Kept in step on stand-bys.
+    /// The slot is synchronized to standbys.
     pub failover: bool,
-    /// The snapshot.
     pub snapshot: Snapshot,
-    /// Gives up after so long when it has to wait for open transactions; nothing waits for ever.
+    /// The timeout of the wait for open transactions. With `None`, the session's `lock_timeout`
+    /// applies.
     pub lock_timeout_ms: Option<u32>,
 }
 
 impl SlotOptions {
-    /// The command, or what the server is too old for.
+    /// Builds the command. Fails if the server is too old for an option.
     pub fn command(&self, version: ServerVersion, slot: &str) -> Result<String, Error> {
         if self.two_phase {
             version.require("two_phase", 15)?;
@@ -246,7 +243,7 @@ impl SlotOptions {
     }
 }
 
-/// `'text'`.
+/// Quotes a string for the replication grammar.
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

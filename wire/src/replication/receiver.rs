@@ -1,17 +1,17 @@
-//! What a walsender sends: WAL data and keepalives, read at the right moment.
+//! Reads WAL data and keepalives from a walsender, and paces the reads.
 //!
-//! **When to read.** pgoutput makes one send for each message. A reader that is woken by each of
-//! them quadruples the walsender's cost, one that pauses loses latency when little happens. So:
-//! eager while idle, coalescing while behind. The reader goes over to coalescing after some reads
-//! in a row that each followed on the one before within a pause, and back when a pause has brought
-//! nothing. While it pauses, the socket's low-water mark is raised, so that the kernel wakes nobody
-//! for each message (epoll would, pause or not); the pause ends by time alone.
+//! pgoutput sends each message separately. A reader that wakes for each one quadruples the
+//! walsender's cost, but one that pauses adds latency under light load. So the reader is eager
+//! while idle, and coalesces reads while busy. It starts to coalesce after `BUSY_READS` consecutive
+//! reads less than `PAUSE` apart, and stops when a pause yields no data. During a pause the
+//! socket's low-water mark is raised, because epoll would otherwise still wake for each message.
+//! Only the timer ends a pause.
 //!
 //! The pause grows with the lag. Once the reader leaves data in the socket, TCP delays its
 //! acknowledgements and the walsender's messages share packets, which saves it about 40 % of its
 //! CPU time.
 //!
-//! A call that is dropped in the middle loses nothing, the pause included.
+//! Reads are cancel safe: neither data nor the current pause is lost.
 
 use std::future::poll_fn;
 use std::os::fd::OwnedFd;
@@ -30,53 +30,52 @@ use crate::net::socket::set_low_water;
 use crate::protocol::message::BackendMessage;
 use crate::protocol::receiver::Receiver;
 
-/// How long a reader that is behind lets messages gather.
+/// The shortest pause, during which messages accumulate in the socket.
 const PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause, and the fraction of the lag that a pause may add to it.
 const PAUSE_MAX: Duration = Duration::from_millis(64);
 const LAG_PER_PAUSE: u32 = 16;
-/// A pause is shortened if more than a quarter of the socket's buffer gathers, so that a full
-/// buffer does not limit the rate. The low-water mark makes the kernel provide at least this much.
+/// A pause is shortened if it accumulated more than this and more than a quarter of the socket's
+/// buffer, so that a full buffer does not limit the rate. The low-water mark makes the kernel
+/// provide at least this much.
 const GATHER_LIMIT_MIN_BYTES: usize = 384 * 1024;
-/// Reads in a row, each within a pause of the one before, that make a reader coalesce.
+/// The number of consecutive reads, less than `PAUSE` apart, after which the reader coalesces.
 const BUSY_READS: u32 = 16;
-/// Room for each read: what a walsender writes in a pause and more.
+/// The buffer space for each read. It exceeds what a walsender writes during a pause.
 const READ_BYTES: usize = 1024 * 1024;
 /// Low-water mark of the socket during a pause.
 const PAUSED_LOW_WATER_BYTES: i32 = 512 * 1024;
 
-/// A piece of the walsender's stream.
+/// A message of the replication stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicationMessage {
     /// A message of the output plugin.
     XLogData(XLogData),
-    /// A sign of life.
     Keepalive(Keepalive),
-    /// The server has ended the replication in the ordinary way.
+    /// The server has ended replication normally.
     End,
 }
 
 /// A message of the output plugin.
 #[derive(Clone, PartialEq, Eq)]
 pub struct XLogData {
-    /// WAL position of what it is about; not monotonic.
+    /// The WAL position that the message refers to. It is not monotonic.
     pub start: Lsn,
     /// The same as `start` for logical slots.
     pub end: Lsn,
     /// The server's clock, microseconds since 2000.
     pub server_time_us: i64,
-    /// The message.
     pub data: Bytes,
 }
 
 impl std::fmt::Debug for XLogData {
-    /// Rows do not belong into logs.
+    /// Omits the data, because rows must not appear in logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "XLogData({}, {} bytes)", self.start, self.data.len())
     }
 }
 
-/// A sign of life.
+/// The walsender's keepalive message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keepalive {
     /// Everything up to here was decoded and sent.
@@ -87,16 +86,16 @@ pub struct Keepalive {
     pub reply_requested: bool,
 }
 
-/// How the reader behaves.
+/// The state of the read pacing.
 enum ReadPace {
-    /// Reads whatever comes; counts the reads in a row that followed closely on another.
+    /// Reads data as it arrives, and counts consecutive closely spaced reads.
     Eager {
         busy_reads: u32,
         last_read: Option<Instant>,
     },
-    /// Lets messages gather until then.
+    /// Lets messages accumulate until `until`.
     Pausing { until: Instant },
-    /// The pause was over then: what has gathered is read until nothing is left.
+    /// The pause ended at `since`, and the accumulated data is being drained.
     Gathered { since: Instant, has_read: bool },
 }
 
@@ -111,19 +110,21 @@ pub struct ReplicationReceiver {
     lag: Duration,
     /// A Unix socket has too small a buffer for long pauses.
     is_tcp: bool,
-    /// What the server warned of last, if nothing came since: it says so again each second.
+    /// The server's last warning, until data arrives again. The server repeats it every second.
     warned: Option<String>,
 }
 
-/// What the server calls the stand-bys that a slot with `failover` waits for, in every language.
+/// The setting that lists the standbys that a failover slot waits for. Messages contain its name in
+/// every language.
 const AWAITED_STAND_BYS: &str = "synchronized_standby_slots";
 
-/// From 18 on a publication that does not exist at a place of the WAL is a warning there, and the
-/// stream goes on without its tables (`LoadPublications` in pgoutput.c). Before it was an error,
-/// and here it is one still: what is left out is lost.
+/// Whether a notice means that the stream omits changes. If a publication does not exist at some
+/// WAL position, PostgreSQL 18 only warns and continues without its tables (`LoadPublications` in
+/// pgoutput.c). Earlier versions raise an error. It is an error here too, because the omitted
+/// changes are lost.
 ///
-/// That a stand-by is away is a warning of the same kind. It leaves nothing out: the walsender
-/// waits.
+/// The warning about an unavailable standby has the same SQLSTATE. It omits nothing, because the
+/// walsender waits.
 fn leaves_out(notice: &ServerError) -> bool {
     notice.severity == Severity::Warning
         && notice.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
@@ -169,11 +170,10 @@ impl ReplicationReceiver {
         }
     }
 
-    /// Reads on to the end of a session that was told to end, for so long at most. A socket that is
-    /// closed with something unread resets the connection, which the server's log would call a
-    /// client that was lost.
+    /// Drains a session that was asked to end, for at most `limit`. Closing a socket with unread
+    /// data resets the connection, which the server logs as a lost client.
     ///
-    /// Returns how it ended; what does not in time is closed as it is.
+    /// Returns the error that ended the session, or `None` if the socket was closed at the timeout.
     pub async fn end(mut self, limit: Duration) -> Option<Error> {
         let reading = async {
             loop {
@@ -225,7 +225,7 @@ impl ReplicationReceiver {
         bodies.filter_map(|body| body.strip_prefix(b"w")?.get(3 * size_of::<u64>()..))
     }
 
-    /// Says what the server warns of, once.
+    /// Logs a server warning, unless it repeats the previous one.
     fn warn(&mut self, notice: ServerError) {
         if self.warned.as_ref() != Some(&notice.message) {
             let detail = notice.detail.map(|detail| format!(". {detail}"));
@@ -239,7 +239,7 @@ impl ReplicationReceiver {
         }
     }
 
-    /// Data is a sign that what was warned of is over.
+    /// Clears the last warning when data arrives, and logs that the publisher has resumed.
     fn heard(&mut self, message: &ReplicationMessage) {
         if matches!(message, ReplicationMessage::XLogData(_))
             && let Some(warning) = self.warned.take()
@@ -251,10 +251,10 @@ impl ReplicationReceiver {
         }
     }
 
-    /// Reads once, at the pace that suits.
+    /// Reads once, after a pause if the pacing calls for one.
     async fn fill(&mut self) -> Result<(), Error> {
         if let ReadPace::Gathered { has_read: true, .. } = self.pace {
-            // Over TLS one read brings one record: more may be there, but it is not waited for.
+            // Over TLS, a read returns only one record. Read any others without waiting.
             match self.fill_at_once().await {
                 Some(filled) => return filled.map(|bytes| self.gathered_bytes += bytes),
                 None => self.pace = self.pause(Instant::now()),
@@ -277,7 +277,7 @@ impl ReplicationReceiver {
                     has_read: true,
                 }
             }
-            // Nothing had gathered: idle again.
+            // No data accumulated during the pause, so return to eager reads.
             ReadPace::Gathered { .. } | ReadPace::Pausing { .. } => ReadPace::Eager {
                 busy_reads: 0,
                 last_read: Some(now),
@@ -299,7 +299,7 @@ impl ReplicationReceiver {
         Ok(())
     }
 
-    /// Reads what is there without waiting; nothing when nothing is there.
+    /// Reads without waiting. `None` if no data is available.
     async fn fill_at_once(&mut self) -> Option<Result<usize, Error>> {
         let mut fill = pin!(self.receiver.fill());
         let polled = poll_fn(|cx| Poll::Ready(fill.as_mut().poll(cx))).await;

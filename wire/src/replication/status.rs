@@ -1,8 +1,8 @@
-//! Standby status updates: what this side has written, flushed and applied.
+//! Standby status updates, which report the written, flushed and applied positions.
 //!
-//! Belongs to a task of its own: sending neither waits for the receiver nor is it held up by a
-//! sink. The server reads updates even while it waits to send (its walsender does so between
-//! writes), so they flow while nobody reads its messages.
+//! The sender is meant for a separate task, so that neither the receiver nor a slow sink delays it.
+//! The walsender reads updates even while it is blocked on sending, so they arrive while its
+//! messages are not being read.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,8 +1,8 @@
 //! Authentication: cleartext, MD5, SCRAM-SHA-256 with and without channel binding.
 //!
-//! A pure machine: bodies of Authentication messages in, answers out. Its rule: after SASL has
-//! begun, "ok" counts only when the server's proof was checked; where channel binding is
-//! required, nothing but SCRAM-SHA-256-PLUS counts.
+//! This state machine does no I/O: it takes the bodies of Authentication messages and returns the
+//! responses. Once SASL has begun, AuthenticationOk is accepted only after the server's signature
+//! has been verified. If channel binding is required, only SCRAM-SHA-256-PLUS is accepted.
 
 use bytes::{Buf, BytesMut};
 use postgres_protocol::authentication::md5_hash;
@@ -17,28 +17,28 @@ use crate::options::connect_options::{ChannelBinding, ConnectOptions};
 
 /// What to do after a message.
 pub(crate) enum AuthenticationStep {
-    /// The server lets us in.
+    /// Authentication has succeeded.
     Done,
-    /// Nothing; another message follows.
+    /// Wait for the server's next message.
     Wait,
-    /// Send this.
+    /// Send this response.
     Answer(BytesMut),
 }
 
 enum AuthenticationState {
-    /// Nothing was asked yet.
+    /// The server has not requested anything yet.
     Begun,
     /// A password was sent.
     PasswordSent,
     /// SASL's first message was sent.
     ScramBegun(ScramSha256),
-    /// The proof was sent, the server's is waited for.
+    /// The client's proof was sent, and the server's signature is expected.
     ScramProved(ScramSha256),
-    /// The server has proved itself.
+    /// The server's signature has been verified.
     ScramDone,
 }
 
-/// One authentication.
+/// The state of one authentication exchange.
 pub(crate) struct Authentication<'a> {
     server: String,
     options: &'a ConnectOptions,
@@ -161,8 +161,8 @@ impl<'a> Authentication<'a> {
                     "channel binding is required, but the connection is not encrypted"
                 }));
             }
-            // We could bind and the server does not offer it: say so, so that a forged list of
-            // mechanisms is noticed.
+            // The client supports channel binding, but the server does not offer it. Report that,
+            // so that the server can detect a downgrade attack.
             (false, true, Some(_)) => (SCRAM_SHA_256, Binding::unrequested()),
             (_, true, None) => (SCRAM_SHA_256, Binding::unsupported()),
             _ => return Err(self.refuse("none of the server's SASL mechanisms is supported")),

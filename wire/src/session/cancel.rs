@@ -1,7 +1,7 @@
-//! Cancelling a statement: a second connection to the same server that says pid and secret.
+//! Cancels a statement by sending the process ID and secret key on a second connection.
 //!
-//! The request is encrypted like the session it is about, because the secret ends what runs
-//! there. The server answers nothing; it closes the connection when the signal is sent.
+//! The request is encrypted if the session is, because the key allows anyone to cancel its
+//! statements. The server sends no response, and closes the connection after signaling the backend.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use crate::options::connect_options::ConnectOptions;
 /// CancelRequest's code, 1234.5678.
 const CANCEL_CODE: i32 = (1234 << 16) | 5678;
 
-/// Cancels what runs on one session.
+/// Cancels the running statement of one session.
 #[derive(Clone)]
 pub struct CancelToken {
     options: ConnectOptions,
@@ -49,8 +49,8 @@ impl CancelToken {
         self.process_id
     }
 
-    /// Sends the request and waits until the server has taken it. Whether a statement was still
-    /// running, and is ended by it, is seen on the session alone.
+    /// Sends the request, and waits until the server has processed it. Only the session itself
+    /// shows whether a statement was canceled.
     pub async fn cancel(&self) -> Result<(), Error> {
         if self.is_abandoned.load(Ordering::Acquire) {
             return Err(Error::Closed { source: None });
@@ -77,7 +77,7 @@ impl CancelToken {
         let mut transport = link.transport;
         transport.write_all(&packet).await.map_err(lost)?;
         transport.flush().await.map_err(lost)?;
-        // The end, in whatever form it comes, says that the request was taken.
+        // Both EOF and a read error mean that the server has processed the request.
         let mut rest = [0; 64];
         while let Ok(count) = transport.read(&mut rest).await {
             if count == 0 {

@@ -1,5 +1,5 @@
-//! From connection options to an authenticated session: which addresses are tried, in which
-//! order, encrypted or not, and which failure ends the attempt.
+//! Opens an authenticated session. This module decides which addresses are tried, in which order,
+//! with or without TLS, and which errors end the attempt.
 //!
 //! The hosts race, and so do the addresses of each (see `race`). The winner is remembered, and
 //! starts first the next time.
@@ -62,7 +62,7 @@ async fn connect_rotating(
     rotation.classify(result)
 }
 
-/// Tries all that the options name until one session stands.
+/// Tries the hosts until a session is established, and remembers the host that accepted it.
 async fn connect(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Connection, Error> {
     let (preferred, fallback) = options.target.rounds();
     let connection = match (connect_any(options, startup, preferred).await, fallback) {
@@ -131,7 +131,7 @@ async fn resolve(limit: Option<Duration>, host: &Host) -> Result<Vec<SocketTarge
         })
 }
 
-/// Waits for an operation on the network, not longer than given.
+/// Runs a network operation with an optional timeout.
 async fn within<T>(
     limit: Option<Duration>,
     operation: impl Future<Output = io::Result<T>>,
@@ -145,7 +145,7 @@ async fn within<T>(
     }
 }
 
-/// One address.
+/// An attempt to connect to one address.
 struct ConnectAttempt<'a> {
     options: &'a ConnectOptions,
     startup: &'a Startup<'a>,
@@ -163,7 +163,7 @@ impl ConnectAttempt<'_> {
         };
         match (self.session(first, target).await, second) {
             (Err(error), Some(second)) if tries_other_encryption(&error) => {
-                // The first error says more when the second attempt only fails too.
+                // If both attempts fail, the first error is the more informative.
                 self.session(second, target).await.map_err(|_| error)
             }
             (result, _) => result,
@@ -219,7 +219,7 @@ impl ConnectAttempt<'_> {
                 }
                 Some(reason) => io::Error::other(reason),
             };
-            // The server would log a session that only vanishes.
+            // Close cleanly, or the server would log a lost connection.
             connection.close().await?;
             Err(self.endpoint.unreachable(source))
         };
@@ -232,7 +232,7 @@ impl ConnectAttempt<'_> {
     }
 }
 
-/// The modes `allow` and `prefer` go on with the other kind after these.
+/// Whether `sslmode` `allow` or `prefer` retries with TLS switched on or off after this error.
 fn tries_other_encryption(error: &Error) -> bool {
     matches!(error, Error::Tls { .. })
         || matches!(error, Error::Unreachable { source, .. } if source.kind() == tls::BROKEN_OFF)

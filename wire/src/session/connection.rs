@@ -1,7 +1,7 @@
-//! A session that is ready: its parameters, simple queries, and the way into its two halves.
+//! An established session, with its parameters and simple queries.
 //!
-//! Owns what is asked and answered one after the other. What is pipelined or concurrent goes
-//! through the halves that [`Connection::into_split`] gives.
+//! `Connection` handles sequential requests and responses. Pipelined or concurrent use goes through
+//! the halves that `Connection::into_split` returns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::protocol::sender::Sender;
 use crate::session::cancel::CancelToken;
 use crate::session::startup::{self, Startup};
 
-/// A session.
+/// An authenticated session that is ready for queries.
 pub struct Connection {
     pub(crate) receiver: Receiver,
     pub(crate) sender: Sender,
@@ -42,21 +42,21 @@ impl TextRow {
         self.value(index)
     }
 
-    /// The value of a column by place; `None` is NULL, or no such column.
+    /// The value of a column by position; `None` is NULL, or no such column.
     pub fn value(&self, index: usize) -> Option<&str> {
         self.values.get(index)?.as_deref()
     }
 }
 
 impl std::fmt::Debug for TextRow {
-    /// Values do not belong into logs.
+    /// Omits the values, which must not appear in logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "TextRow({})", self.names.join(", "))
     }
 }
 
 impl Connection {
-    /// Makes a session out of an open link.
+    /// Runs the startup exchange on an open link.
     pub(crate) async fn start(
         link: ServerLink,
         options: &ConnectOptions,
@@ -95,7 +95,8 @@ impl Connection {
         self.pid != self.cancel.process_id()
     }
 
-    /// What the server says of itself; asked for only where somebody wants to know.
+    /// Whether the server is read-only or a standby. With the target `Any`, both are reported as
+    /// false without a check.
     pub(crate) async fn state(&mut self, target: SessionTarget) -> Result<ServerState, Error> {
         if target == SessionTarget::Any {
             return Ok(ServerState {
@@ -118,7 +119,6 @@ impl Connection {
         })
     }
 
-    /// The server's version.
     pub fn server_version(&self) -> ServerVersion {
         self.version
     }
@@ -134,16 +134,16 @@ impl Connection {
         self.pid
     }
 
-    /// What cancels the statement that runs on this session, from anywhere.
+    /// A token with which another task can cancel this session's running statement.
     pub fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()
     }
 
-    /// Runs one or more statements or one replication command; the rows of all of them.
+    /// Runs one or more statements or one replication command, and returns all their rows.
     ///
-    /// An error of the server is `Error::Server`, and the session can be used further unless it
-    /// says otherwise. A command that starts a copy is a protocol error here. When the future is
-    /// dropped in the middle, the session is good for nothing but closing.
+    /// After an `Error::Server` that is not fatal, the session remains usable. A command that
+    /// starts a COPY causes a protocol error. This is not cancel safe: if the future is dropped,
+    /// the session must be closed.
     pub async fn simple_query(&mut self, sql: &str) -> Result<Vec<TextRow>, Error> {
         self.sender.query(sql);
         self.read_rows().await
@@ -216,7 +216,8 @@ impl Connection {
         }
     }
 
-    /// The next message that is an answer; an end of the session is told by its error.
+    /// The next message that is not asynchronous. If the connection closes, the server error in
+    /// `failed`, if any, is returned instead of `Error::Closed`.
     pub(crate) async fn next_or(
         &mut self,
         failed: &mut Option<Box<crate::error::server_error::ServerError>>,
@@ -242,15 +243,15 @@ impl Connection {
         }
     }
 
-    /// The two halves, for use at the same time.
+    /// Splits the session into halves that can be used concurrently.
     pub fn into_split(self) -> (Receiver, Sender) {
         (self.receiver, self.sender)
     }
 
-    /// Ends the session in the ordinary way.
+    /// Sends Terminate and shuts down the socket.
     pub async fn close(self) -> Result<(), Error> {
         match self.sender.close().await {
-            // The other side may have gone first.
+            // The server may have closed the connection first.
             Err(Error::Closed { .. }) | Ok(()) => Ok(()),
             Err(error) => Err(error),
         }

@@ -22,7 +22,7 @@ use crate::session::connection::Connection;
 use crate::session::startup::{Replication, Startup};
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// After so many looks without a byte from a server, the hosts are probed.
+/// The hosts are probed after a server has been silent for this many checks.
 const SILENT_LOOKS: u32 = 5;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE_APPLICATION: &str = "walbraid failover probe";
@@ -45,7 +45,8 @@ async fn identify_primary(connection: &mut Connection) -> Result<Option<PrimaryI
     }))
 }
 
-/// Has a new session watched, if the options ask for that and its server is a primary.
+/// Registers a new session with the failover watch, if the options have one and the server is a
+/// primary.
 pub(crate) async fn watch_session(
     mut connection: Connection,
     options: &ConnectOptions,
@@ -87,7 +88,7 @@ fn register_socket(watch: &FailoverWatch, options: &ConnectOptions, socket: &Arc
     }
 }
 
-/// Lasts until no session is left.
+/// The watch task. It ends when no session is left.
 async fn run_watch(watch: FailoverWatch, options: ConnectOptions) {
     let mut silences = BTreeMap::new();
     loop {
@@ -114,8 +115,8 @@ async fn run_watch(watch: FailoverWatch, options: ConnectOptions) {
     }
 }
 
-/// For each primary with sessions, the number of looks since it sent anything. If there is none,
-/// the task is unregistered and must end.
+/// For each primary with sessions, the number of checks since it sent anything. If no session is
+/// left, it unregisters the task and returns `None`, and the task must end.
 fn count_silences(
     watch: &FailoverWatch,
     earlier: &BTreeMap<PrimaryIdentity, u32>,

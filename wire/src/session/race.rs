@@ -96,8 +96,8 @@ fn poll_candidates<T>(
     Poll::Pending
 }
 
-/// The error of a race that is lost. A server's own error, such as that it is shutting down, says
-/// more than that the others are standbys.
+/// The error to return, once the race is lost. A server's own error, such as that it is shutting
+/// down, is preferred to the finding that another host is a standby.
 fn take_final_error<T>(candidates: &mut [RaceCandidate<'_, T>], count: usize) -> Option<Error> {
     if let Some(first) = candidates.iter_mut().find(|one| !one.is_passed_over()) {
         return first.error.take();

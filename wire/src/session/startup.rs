@@ -1,9 +1,8 @@
-//! The first exchange of a session: startup packet, authentication, parameters, ready.
+//! The startup exchange: everything from the startup packet to the first ReadyForQuery.
 //!
-//! Owns what is said before the first ReadyForQuery. Nothing the server says here is trusted: a
-//! message longer than 64 KB, an authentication that ends before the server has proved itself
-//! where it has to, or a method that `require_auth` does not allow, ends the attempt. An error is
-//! sorted: SQLSTATE class 28 is authentication, any other is the server's.
+//! The server is not trusted yet. The attempt fails on a message longer than 64 KB, on a SCRAM
+//! exchange that ends without the server's signature, and on a method that `require_auth` does not
+//! allow. SQLSTATE class 28 becomes `Error::Authentication`, and any other class `Error::Server`.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +18,12 @@ use crate::protocol::message::{self, BackendMessage, HEADER_BYTES};
 use crate::session::authentication::{Authentication, AuthenticationStep};
 use crate::session::replica_mode::REPLICATION_ROLE;
 
-/// No message before the session stands is longer.
+/// The longest message that is accepted during startup.
 const STARTUP_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Protocol version 3.0: all servers speak it, and nothing newer is needed.
 const PROTOCOL_VERSION: i32 = 3 << 16;
 
-/// Whether the session is one of a walsender.
+/// Whether the session is a walsender, and of which kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replication {
     /// An ordinary session.
@@ -36,15 +35,14 @@ pub enum Replication {
     Physical,
 }
 
-/// What a session is to be, beside where it is.
+/// The session options that do not come from the connection string.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Startup<'a> {
-    /// Walsender or not.
     pub replication: Replication,
-    /// Settings of the session, stronger than those of role, database and connection string.
+    /// Session settings, which override those of the role, the database and the connection string.
     /// A session that has any also has `jit = off`, unless they set `jit`.
     pub parameters: &'a [(&'a str, &'a str)],
-    /// Size of the kernel's receive buffer, where the system grants it.
+    /// The size of the kernel's receive buffer, if the system grants it.
     pub receive_buffer_bytes: Option<usize>,
 }
 
@@ -56,7 +54,7 @@ impl Startup<'_> {
     }
 }
 
-/// A session that stands.
+/// A session that has completed the startup exchange.
 pub(crate) struct StartedSession {
     pub transport: SessionTransport,
     pub buffer: BytesMut,
@@ -127,7 +125,7 @@ fn startup_packet(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Vec
     Ok(packet)
 }
 
-/// Reads and writes of the exchange.
+/// The socket and the read buffer during startup.
 struct StartupExchange {
     server: String,
     transport: SessionTransport,
@@ -153,8 +151,8 @@ impl StartupExchange {
         }
     }
 
-    /// What a server says that cannot start a process for us. It does not know yet what protocol
-    /// we speak, and uses that of version 2: behind the 'E' stands a text up to a zero byte.
+    /// Reads the error of a server that could not start a backend. It does not know the client's
+    /// protocol version yet, so it uses version 2: an 'E' followed by a zero-terminated text.
     async fn not_served(&mut self) -> Error {
         while !self.buffer.contains(&0) && self.buffer.len() < STARTUP_MESSAGE_BYTES_MAX {
             match self.transport.read_buf(&mut self.buffer).await {
@@ -168,7 +166,7 @@ impl StartupExchange {
         self.lost(std::io::Error::other(text))
     }
 
-    /// Waits until a whole message is in the buffer; says its kind and its body's length.
+    /// Waits until a whole message is buffered, and returns its type and body length.
     async fn fill(&mut self) -> Result<(u8, usize), Error> {
         loop {
             if let Some([b'E', first, ..]) = self.buffer.first_chunk::<HEADER_BYTES>()
@@ -215,7 +213,7 @@ impl StartupExchange {
                     AuthenticationStep::Answer(answer) => self.write(&answer).await?,
                 },
                 b'E' => return Err(self.refused(&body)),
-                // NegotiateProtocolVersion: only servers before 3.0's last revision send it.
+                // NegotiateProtocolVersion and notices need no response.
                 b'v' | b'N' => {}
                 other => {
                     return Err(Error::Protocol(format!(

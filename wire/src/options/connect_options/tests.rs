@@ -1,4 +1,4 @@
-//! Connection strings as tables: what each means, and what is refused.
+//! Table tests of valid and invalid connection strings.
 #![allow(clippy::unwrap_used)]
 use super::*;
 use crate::options::tls_options::{SslMode, TrustRoots};
@@ -10,7 +10,7 @@ fn environment(variables: &[(&str, &str)]) -> Environment {
     })
 }
 
-/// Everything that tells one set of options from another, on one line.
+/// The user, password, hosts and database, on one line.
 fn summary(options: &ConnectOptions) -> String {
     let password = options.password.as_deref().unwrap_or("-");
     let hosts: Vec<String> = options
@@ -66,7 +66,7 @@ fn where_and_as_whom() {
     check("", &variables, "eu ep eh:9 ed");
     check("postgresql://u:p@h:1/d", &variables, "u p h:1 d");
     check("user=u", &[("PGDATABASE", "")], "u - localhost:5432 u");
-    // Given as nothing: the default, whatever the environment says.
+    // An empty value selects the default and overrides the environment.
     check("host='' dbname=d", &variables, "eu ep localhost:9 d");
 }
 
@@ -243,6 +243,6 @@ fn of_several_servers_the_primary_is_meant() {
         "host=a,b target_session_attrs=read-write",
         SessionTarget::ReadWrite,
     );
-    // One that is a stand-by is named for what it is.
+    // A single host is accepted even if it is a standby, so that the caller can report that.
     check("host=a", SessionTarget::Any);
 }

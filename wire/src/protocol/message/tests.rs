@@ -1,4 +1,4 @@
-//! Golden bytes of messages, cut and spoilt in every place.
+//! Tests of the decoder with known message bytes: intact, truncated and malformed.
 #![allow(clippy::unwrap_used)]
 use super::*;
 
@@ -15,7 +15,7 @@ fn taken(bytes: &[u8]) -> Result<Option<BackendMessage>, String> {
 fn the_bytes_of_messages() {
     let check = |bytes: &[u8], expected: BackendMessage| {
         assert_eq!(taken(bytes), Ok(Some(expected)), "{}", bytes.escape_ascii());
-        // Cut anywhere, it is not there yet; longer or shorter inside, it is refused.
+        // Every prefix is incomplete. A message with an extra byte in its body is rejected.
         for end in 0..bytes.len() {
             assert_eq!(taken(&bytes[..end]), Ok(None));
         }
