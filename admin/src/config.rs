@@ -34,7 +34,7 @@ pub(crate) use validated::{ClientCommand, KeylessTables, TARGET_VARIABLES};
 
 /// One thing that is wrong with what was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ConfigViolation {
+pub struct ConfigViolation {
     /// Where it was typed; none for a key that is missing or clashes with another.
     source: Option<raw::SettingSource>,
     /// What is wrong, naming the key.

@@ -25,7 +25,6 @@ mod tests;
 mod translation;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
-pub(crate) use command::RestrictionStep;
 pub use command::{AccessHolder, AccessHolders, AccessPlanner, HolderName, ObjectLabel};
 pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, label_subject,
@@ -41,10 +40,8 @@ pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGr
 pub use owners::{OwnerRules, OwnerSubstitutions, UnassignableRole};
 pub use piece::select_piece;
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
-pub(crate) use query::ALL_OBJECTS;
 pub use query::{listed_objects, listed_parts, objects_without_queries, pair_values};
 pub use scope::SharedFacts;
 pub use scope::{ReplicatedTable, SchemaScope};
-pub(crate) use spelling::SpellingProbe;
 pub use spelling::find_respellings;
 pub use translation::{NOT_EVALUATED, SchemaTranslator, TranslationDoubt};

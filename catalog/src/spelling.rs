@@ -17,7 +17,7 @@ const FACTS: [&str; 5] = [
 
 /// Two spellings of a fact that agree apart from their expressions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SpellingProbe {
+pub struct SpellingProbe {
     /// The object.
     pub object: ObjectId,
     /// The fact's name.

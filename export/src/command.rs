@@ -51,7 +51,7 @@ pub struct ExportStatus {
 
 /// A table that is no longer exported.
 #[derive(Clone, Debug)]
-pub(crate) struct FormerTable {
+pub struct FormerTable {
     /// Its last name.
     pub name: TableName,
     /// The topic that has its events. No exported table uses it.
@@ -60,7 +60,7 @@ pub(crate) struct FormerTable {
 
 /// One exported table.
 #[derive(Clone, Debug)]
-pub(crate) struct ExportedTable {
+pub struct ExportedTable {
     /// Its name.
     pub name: TableName,
     /// While its existing rows are due, how many have been exported. It is 0 again while its
@@ -78,7 +78,7 @@ pub(crate) struct ExportedTable {
 
 /// The place at which a table's readers must restart, after they have been emptied.
 #[derive(Clone, Debug)]
-pub(crate) struct TableRewind {
+pub struct TableRewind {
     /// The table's topic.
     pub topic: String,
     /// The offset in each of its partitions.
@@ -238,12 +238,7 @@ impl ExportWatch {
 
     /// Cancels the export's copies and deletes its state topic, and the sealed one of a
     /// predecessor whose stream is gone. If Kafka forbids that, they are emptied. The table topics
-    /// stay.
-    pub(crate) async fn remove_export(self, config: &ExportConfig) -> Result<(), Stop> {
-        self.remove_state(config).await.map(drop)
-    }
-
-    /// Like [`Self::remove_export`]. Returns whether the state topic was deleted or kept.
+    /// stay. Returns whether the state topic was deleted or kept.
     pub async fn remove_state(self, config: &ExportConfig) -> Result<TopicRemoval, Stop> {
         let (topics, progress) = (config.side_topics(), self.state.progress.as_ref());
         let position = progress.and_then(|one| ReadPosition::from_json(&one.position).ok());

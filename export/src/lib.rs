@@ -35,9 +35,7 @@ mod topics;
 mod turns;
 mod writer;
 
-pub(crate) use command::TableRewind;
 pub use command::{ExportStatus, ExportWatch, check_transactions, create_export, send_requests};
-pub(crate) use command::{ExportedTable, FormerTable};
 pub use config::ExportConfig;
 pub use handover::{end_export, hand_over_export, record_export_baseline};
 pub use listing::MARK_HINT;

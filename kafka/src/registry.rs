@@ -7,5 +7,4 @@ mod fault;
 mod transport;
 
 pub use client::RegistryClient;
-pub(crate) use client::Subjects;
 pub use config::RegistryConfig;

@@ -21,7 +21,6 @@ pub use creation::{TopicRefusal, create, normalize_refusal};
 pub use durability::TopicDurability;
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::{describe_all, find_ids};
-pub(crate) use presence::TopicLayout;
 pub use presence::{TopicResponse, await_propagation, delete, fetch_layout};
 pub use reader::{RangeReader, ReadError, WHOLE_PARTITION, ends_fetching};
 pub use schema_scan::SchemaScan;

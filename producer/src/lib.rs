@@ -40,7 +40,6 @@ pub use source::ddl::{
     record_standby_slot,
 };
 pub use source::failover::enable_failover;
-pub(crate) use source::failover::failover_findings;
 pub use source::failover::protection::{FailoverProtection, FailoverState};
 pub use source::inventory::{take_inventory, take_inventory_or_stop};
 pub use source::sequences::{PublishedSequence, published_sequences};

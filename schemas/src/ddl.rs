@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::access::ObjectComment;
 pub use self::access::{AccessChange, AccessRules, ObjectPart, RoleGrant, RuleChange};
 pub(crate) use self::coverage::PublicationCoverage;
 pub use self::coverage::PublicationMove;

@@ -146,7 +146,7 @@ impl std::error::Error for Stop {}
 
 /// The result of [`Stop::identify`].
 #[derive(Debug, Eq, PartialEq)]
-pub(crate) struct StopIdentity {
+pub struct StopIdentity {
     kind: StopKind,
     xid: Option<u32>,
     commit_lsn: Option<Lsn>,

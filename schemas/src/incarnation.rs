@@ -31,7 +31,7 @@ impl fmt::Debug for Incarnation {
 /// The text is no UUID in its usual form.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid incarnation: \"{0}\"")]
-pub(crate) struct ParseIncarnationError(String);
+pub struct ParseIncarnationError(String);
 
 impl FromStr for Incarnation {
     type Err = ParseIncarnationError;

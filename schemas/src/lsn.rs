@@ -43,7 +43,7 @@ impl fmt::Debug for Lsn {
 /// The text is no `pg_lsn`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid LSN: \"{0}\"")]
-pub(crate) struct ParseLsnError(String);
+pub struct ParseLsnError(String);
 
 impl FromStr for Lsn {
     type Err = ParseLsnError;

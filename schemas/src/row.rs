@@ -8,12 +8,10 @@
 //! just a branch number and a primitive, and this is the innermost loop of both processes. The
 //! reader copies nothing. It either consumes every byte or returns an error that names the column.
 
-pub(crate) mod value;
-
 use bytes::BufMut;
 
 use crate::avro::varint;
-pub use crate::row::value::Value;
+pub use crate::table::value::Value;
 use crate::table::{Carrier, Column, Table};
 use crate::text::{self, TextError};
 
@@ -26,7 +24,7 @@ const NOT_SENT: i64 = 1;
 /// A value cannot be written under this carrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the value does not fit carrier {carrier:?}")]
-pub(crate) struct WriteError {
+pub struct WriteError {
     /// The carrier.
     pub carrier: Carrier,
 }

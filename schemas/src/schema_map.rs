@@ -29,7 +29,7 @@ pub struct SchemaMap {
 
 /// Why entries are not a valid [`SchemaMap`].
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub(crate) enum SchemaMapError {
+pub enum SchemaMapError {
     /// The entry is not two names around an equals sign.
     #[error("entry '{0}' is not of the form SOURCE=TARGET")]
     Malformed(String),

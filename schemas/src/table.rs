@@ -10,8 +10,7 @@
 
 mod avro;
 pub mod facts;
-
-pub(crate) use avro::SchemaError;
+pub(crate) mod value;
 
 /// A published table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -10,8 +10,6 @@ mod ledger;
 mod message;
 pub mod settings;
 
-pub(crate) use chunk::DamagedChunk;
 pub use chunk::{Chunk, ChunkHeader, Joiner, PieceKey};
 pub use ledger::{Entry, Ledger};
-pub(crate) use message::Span;
 pub use message::{CopyFailure, FailureKind, Id, Manifest, Message, TableCopy};

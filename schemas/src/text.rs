@@ -20,12 +20,12 @@ use std::str::FromStr;
 
 use bytes::BufMut;
 
-use crate::row::value::Value;
+use crate::table::value::Value;
 
 /// The text is not what PostgreSQL writes for this type. Holds no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid text form of type {carrier}")]
-pub(crate) struct TextError {
+pub struct TextError {
     /// What it should have been.
     pub carrier: &'static str,
 }

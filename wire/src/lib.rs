@@ -29,7 +29,6 @@ pub use error::remedy::{STANDBY_SERVER, no_pooler};
 pub use error::server_error::{ServerError, Severity};
 pub use error::server_version::ServerVersion;
 pub use error::sqlstate::SqlState;
-pub use net::shared_socket::ClientPause;
 pub use options::connect_options::ConnectOptions;
 pub use options::environment::Environment;
 pub use protocol::message::{
@@ -39,7 +38,6 @@ pub use protocol::receiver::Receiver;
 pub use protocol::sender::{Bind, Format, Sender};
 pub use session::cancel::CancelToken;
 pub use session::connection::{Connection, TextRow};
-pub use session::copy_out::CopyOut;
 pub use session::replica_mode::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 pub use session::startup::{Replication, Startup};
 pub use sql::listing::{LISTING_MAX_ATTEMPTS, fetch_listing};

@@ -73,7 +73,7 @@ use stall_cause::StallFacts;
 use standby::StandbyReport;
 
 /// What the publisher says.
-pub(crate) struct PublisherStatus {
+pub struct PublisherStatus {
     pub lsn: Lsn,
     pub now: SystemTime,
     pub prepared: Vec<OnPublisher>,

@@ -69,7 +69,7 @@ pub enum RequiredTables {
 }
 
 /// The result of a comparison.
-pub(crate) struct VerifySummary {
+pub struct VerifySummary {
     pub unequal: Vec<UnequalTable>,
     /// The number of tables whose rows were compared.
     pub compared: usize,
@@ -81,7 +81,7 @@ pub(crate) struct VerifySummary {
 }
 
 /// A table that differs, or that could not be compared.
-pub(crate) struct UnequalTable {
+pub struct UnequalTable {
     pub name: String,
     pub error: Option<Stop>,
     /// The error is that the stream does not carry all its rows.

@@ -132,7 +132,7 @@ struct ReductionRules {
 }
 
 /// Both descriptions, reduced to what is compared.
-pub(crate) struct SchemaComparison {
+pub struct SchemaComparison {
     pub source: CatalogSchema,
     pub target: CatalogSchema,
     pub(crate) owners: OwnerSubstitutions,

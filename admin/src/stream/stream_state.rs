@@ -28,7 +28,7 @@ const ROW_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The answer to a question about a stream.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum StreamAnswer {
+pub enum StreamAnswer {
     Yes,
     No,
     Unknown,
@@ -79,7 +79,7 @@ impl WalTarget {
 
 /// The parts of a stream that were read from its servers.
 #[derive(Default)]
-pub(crate) struct StreamState {
+pub struct StreamState {
     /// The lanes' rows. Empty if they were not read.
     pub lanes: Vec<LaneStatus>,
     /// The sessions that hold a lane, or wait at its stop.

@@ -26,7 +26,7 @@ use crate::object::CatalogObject;
 
 /// A step that takes access away.
 #[derive(Debug)]
-pub(crate) struct RestrictionStep {
+pub struct RestrictionStep {
     /// The statement. Its failure is ignored, because the next plan shows it.
     pub step: CommandStep,
     /// Without it, a role would read more than on the publisher.

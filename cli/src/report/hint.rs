@@ -9,7 +9,6 @@ use std::sync::OnceLock;
 
 use clap::CommandFactory;
 use walbraid_admin::operator::options::SqlServer;
-use walbraid_admin::text;
 use walbraid_schemas::error::name_init_script;
 
 use super::output::line;

@@ -45,16 +45,13 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::error::{Stop, StopKind};
 
 pub use self::config::{Config, SPARE_MS};
-pub(crate) use self::counters::{KeyTally, SerialTally, TableTally};
 pub use self::counters::{Named, Tally};
 pub use self::extent::Extent;
 pub use self::failure::failure_verdict;
 pub use self::lanes::{Activity, OTHER_SESSION};
 pub use self::large::Large;
-pub(crate) use self::recorder::RecordedEdge;
 pub use self::recorder::{AttemptEnd, RecordedAttempt, RecordedUnit, Recording, TRANSACTIONS_MAX};
 pub use self::status::{Status, Waiting};
-pub(crate) use crate::schedule::cross_lane::LaneWait;
 pub use crate::schedule::cross_lane::{WaitCount, WaitReason, Watermark};
 pub use crate::transaction::buffer::replay::ParkedRecord;
 

@@ -407,11 +407,6 @@ impl Mapped {
         self.insert_error.as_ref()
     }
 
-    /// INSERTs need `OVERRIDING SYSTEM VALUE`.
-    pub(crate) fn overrides_identity(&self) -> bool {
-        self.map.overrides_identity()
-    }
-
     /// Whether an UPDATE may have to change an identity column.
     pub fn moves(&self) -> Moves {
         self.map.moves()

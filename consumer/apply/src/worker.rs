@@ -33,6 +33,4 @@ pub use self::peers::Peers;
 pub use self::server_error::ServerError;
 pub use self::settings::Settings;
 pub use self::sink::{Prepared, Sink, StoreRequest};
-pub(crate) use self::slow_tables::TableSlowness;
-pub(crate) use self::summary::Counts;
 pub use self::summary::{SourceCommit, Summary};

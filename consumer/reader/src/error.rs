@@ -198,12 +198,6 @@ pub async fn in_time<T>(
     }
 }
 
-/// What an error of the subscriber means, by its SQLSTATE.
-pub(crate) fn from_server(error: &ServerError) -> Failure {
-    let cause = cause_of(error.sqlstate).map(|(cause, _)| cause);
-    failure_of(cause, error.to_stop("subscriber", ServerRole::Subscriber))
-}
-
 /// The cause a transient SQLSTATE is counted under, and the stop it would be for a command that
 /// tries once; `None` when it does not pass by itself.
 pub fn cause_of(state: SqlState) -> Option<(Cause, StopKind)> {
@@ -221,14 +215,6 @@ pub fn cause_of(state: SqlState) -> Option<(Cause, StopKind)> {
         },
     };
     Some((cause, state.stop_kind(ServerRole::Subscriber)))
-}
-
-/// Which stop a SQLSTATE is when it does not pass by itself.
-pub(crate) fn kind_of(state: SqlState) -> StopKind {
-    match state.is_transient() {
-        true => StopKind::SubscriberError,
-        false => state.stop_kind(ServerRole::Subscriber),
-    }
 }
 
 /// Pauses between tries of one thing: they grow, and the log hears of the first and of the end.
@@ -367,7 +353,8 @@ mod tests {
     #[test]
     fn facts_have_the_stop_of_their_class() {
         let check = |code: &str, kind: StopKind| {
-            assert_eq!(kind_of(SqlState::from_code(code)), kind, "{code}");
+            let found = SqlState::from_code(code).stop_kind(ServerRole::Subscriber);
+            assert_eq!(found, kind, "{code}");
         };
         check("23502", StopKind::RowRefused);
         check("22001", StopKind::RowRefused);

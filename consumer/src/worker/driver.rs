@@ -151,7 +151,6 @@ impl WorkerDriver {
     pub(crate) async fn run(mut self) {
         if let Err(failure) = self.work().await {
             self.config.loss.record(failure);
-            let worker = self.config.id;
             return self.sink.reporter.event(Event::SessionLost);
         }
         if self.is_leaving {

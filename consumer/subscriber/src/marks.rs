@@ -18,5 +18,4 @@ pub use marker::{MarkProbe, MarkTracker};
 pub use renamed_schema::explain_renamed_schema;
 
 pub use crate::store::inventories::row_filters;
-pub(crate) use crate::store::marks::NARROWED;
 pub use crate::store::marks::{Mark, MarkSnapshot, REPAIR_HINT, clear, insert, read, withhold};

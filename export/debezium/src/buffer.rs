@@ -38,7 +38,7 @@ pub(crate) struct HeaderEntry {
 
 /// A header that a flattened event takes from its envelope.
 #[derive(Debug)]
-pub(crate) struct AddedHeader<'a> {
+pub struct AddedHeader<'a> {
     /// The header's name.
     pub name: &'a str,
     /// The header's value, unless the field is null.
@@ -47,7 +47,7 @@ pub(crate) struct AddedHeader<'a> {
 
 /// One Kafka record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KafkaEvent<'a> {
+pub struct KafkaEvent<'a> {
     /// The key. A table without a key, and a TRUNCATE, have none.
     pub key: Option<&'a [u8]>,
     /// The value. A tombstone has none.
@@ -58,7 +58,7 @@ pub(crate) struct KafkaEvent<'a> {
 
 /// A header of a Kafka record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct EventHeader<'a> {
+pub struct EventHeader<'a> {
     /// The header's name.
     pub name: &'static str,
     /// The header's value.

@@ -33,19 +33,15 @@ mod tests;
 mod transaction;
 mod writer;
 
-pub(crate) use buffer::AddedHeader;
 pub use buffer::EventBuffer;
-pub(crate) use buffer::{EventHeader, KafkaEvent};
 pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 pub use compatibility::{FieldChanges, FieldConflict};
-pub(crate) use key::form::KeyComparison;
 pub use key::form::{KeyForm, KeyLoss};
 pub use message::MessageEncoder;
 pub use names::topic_name;
 pub use names::{is_legal_topic, name_own_topic, name_transaction_topic};
 pub use outbox::routed_keys::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
 pub use outbox::{OutboxEncoder, OutboxRecord, RecordPart, route_message};
-pub(crate) use settings::OutboxSettings;
 pub use settings::{
     AddedField, BinaryMode, ColumnMask, FlatDeletes, FlattenSettings, HashAlgorithm, MaskKind,
     MaskSettings, OutboxPayload, ROUTE_VARIABLE, RouteKeys, SCHEMA_VARIABLE, TABLE_VARIABLE,

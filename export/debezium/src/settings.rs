@@ -318,7 +318,7 @@ pub const ROUTE_VARIABLE: &str = "{route}";
 
 /// The `export.outbox_*` keys. The defaults are Debezium's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OutboxSettings {
+pub struct OutboxSettings {
     /// The outbox tables.
     pub tables: Vec<Pattern>,
     /// Whether logical messages become outbox records, instead of message events.

@@ -41,7 +41,7 @@ pub(crate) struct KeyHistory {
 
 /// A subject as it was when the user accepted an incompatible schema for it.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct AcceptedSubject {
+pub struct AcceptedSubject {
     /// The id of its latest version. The acceptance lapses once the subject has a later one.
     pub(crate) latest_id: u32,
     /// Its compatibility level after the new version.

@@ -41,7 +41,7 @@ pub struct RegistryClient {
 
 /// The table subjects of a topic, including deleted ones.
 #[derive(Debug)]
-pub(crate) struct Subjects {
+pub struct Subjects {
     /// Their names.
     pub names: BTreeSet<String>,
     /// Whether the registry cut its list short.

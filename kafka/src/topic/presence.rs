@@ -35,7 +35,7 @@ impl<T> TopicResponse<T> {
 
 /// A topic's partitions, and the size of its cluster.
 #[derive(Debug)]
-pub(crate) struct TopicLayout {
+pub struct TopicLayout {
     /// The number of replicas of each partition.
     pub replicas: Vec<usize>,
     /// The number of brokers.

@@ -178,7 +178,7 @@ const PRODUCER_ONLY: &[&str] = &[
 
 /// A property that the user set and that would break a guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub struct Refusal {
     /// The property, spelt as the user did.
     pub property: String,
     /// What is wrong with it, as a lower-case message.

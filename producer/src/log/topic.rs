@@ -57,7 +57,7 @@ pub struct Topic {
     /// `retention.bytes`, if it may be seen.
     pub retention_bytes: Option<i64>,
     /// `max.message.bytes`, if it may be seen. A smaller `segment.bytes` lowers it.
-    pub(crate) max_message_bytes: Option<usize>,
+    pub max_message_bytes: Option<usize>,
     /// `min.insync.replicas`, if it may be seen.
     pub min_insync_replicas: Option<i32>,
 }

@@ -42,7 +42,7 @@ pub enum ReaderPosition {
 
 /// The records of a lane that a reader needs.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct UnreadRecords {
+pub struct UnreadRecords {
     /// From the first one to the lane's end.
     pub offsets: Range<i64>,
     /// The age of the first one, by the timestamp on which Kafka bases its retention.

@@ -48,7 +48,7 @@ pub(crate) const VERSION_MIN: i32 = 14;
 
 /// Settings and facts of the publisher that decide how its slot is read.
 #[derive(Debug, Clone)]
-pub(crate) struct Facts {
+pub struct Facts {
     /// `server_version_num`.
     pub(crate) version_number: i32,
     /// The database that was connected to.

@@ -7,7 +7,7 @@ const MAGIC: u8 = 0;
 
 /// A record's value has no such frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum FrameError {
+pub enum FrameError {
     /// Fewer bytes than a frame has.
     #[error("record value of {0} bytes is too short for a schema id")]
     Short(usize),

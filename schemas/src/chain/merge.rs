@@ -18,7 +18,7 @@ use crate::lsn::Lsn;
 
 /// A record of the merged chain.
 #[derive(Clone, Debug)]
-pub(crate) struct Merged<T> {
+pub struct Merged<T> {
     /// Its offset in the merged chain, counted from 0.
     pub offset: i64,
     /// The record. A claim voids the parts of an unfinished link.

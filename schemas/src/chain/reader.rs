@@ -118,13 +118,6 @@ impl Reader {
         self.covered.end()
     }
 
-    /// The newest claim that is known; -1 when none is. Until a record uses the claim, this is
-    /// its offset, and then its number.
-    pub(crate) fn newest_claim_offset(&self) -> i64 {
-        let waiting = self.claims.waiting().unwrap_or(self.setup_offset);
-        self.newest.number.max(waiting)
-    }
-
     /// Whether the reader knows that it started early enough, and has not stopped.
     pub fn is_following(&self) -> bool {
         matches!(

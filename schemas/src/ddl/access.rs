@@ -90,7 +90,7 @@ pub struct RoleGrant {
 /// The comment on an object or part.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-pub(crate) struct ObjectComment {
+pub struct ObjectComment {
     /// `None` for the object itself.
     #[serde(skip_serializing_if = "is_default")]
     pub part: Option<ObjectPart>,

@@ -8,7 +8,7 @@ use crate::inventory::TableName;
 /// How one publication covers an object.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-pub(crate) struct PublicationCoverage {
+pub struct PublicationCoverage {
     /// The publication's name.
     pub name: String,
     /// The ancestor under whose name rows are published: 1 is the table itself. It is 0 if the

@@ -32,9 +32,6 @@ pub enum Version {
 }
 
 impl Version {
-    /// The version that [`super::encode`] writes.
-    pub const CURRENT: Version = Version::V1;
-
     /// Every released version, newest first.
     pub const ALL: &[Version] = &[Version::V3, Version::V2, Version::V1];
 

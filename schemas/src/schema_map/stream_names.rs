@@ -82,7 +82,7 @@ impl SchemaMap {
 }
 
 /// A value that travels in a stream's topics.
-pub(crate) trait StreamNames {
+pub trait StreamNames {
     /// Calls `visit` once with each schema name that is to be translated.
     fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String));
 }

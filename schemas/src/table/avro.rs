@@ -14,7 +14,7 @@ use crate::avro::{fingerprint, names};
 /// The text is no schema of a table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not the schema of a table: {0}")]
-pub(crate) struct SchemaError(String);
+pub struct SchemaError(String);
 
 const ABSENT: &str = "walbraid.Absent";
 

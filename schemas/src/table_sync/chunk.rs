@@ -120,7 +120,7 @@ impl fmt::Debug for Chunk {
 /// A chunk's data does not match its checksum.
 #[derive(Debug, thiserror::Error)]
 #[error("chunk {} of copy {} has a wrong checksum", .0.number, .0.copy)]
-pub(crate) struct DamagedChunk(ChunkHeader);
+pub struct DamagedChunk(ChunkHeader);
 
 /// Joins pieces into chunks.
 #[derive(Debug, Default)]

@@ -46,11 +46,6 @@ impl Ledger {
         self.entries.get(&(request, table.clone()))
     }
 
-    /// The entry whose current attempt is `copy`.
-    pub(crate) fn by_copy(&self, copy: Id) -> Option<&Entry> {
-        self.entries.get(self.copies.get(&copy)?)
-    }
-
     /// All entries.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.values()

@@ -210,7 +210,7 @@ impl Manifest {
 
 /// A range of offsets in the snapshot topic. It can include records of other copies.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Span {
+pub struct Span {
     /// The partition.
     pub partition: i32,
     /// The offset of the first record.

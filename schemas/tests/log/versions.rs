@@ -39,7 +39,7 @@ fn every_version_is_decoded_without_being_named() {
 
 #[test]
 fn the_current_version_is_written_byte_for_byte() {
-    for (datum, meaning) in golden(Version::CURRENT) {
+    for (datum, meaning) in golden(Version::V1) {
         let mut written = Vec::new();
         envelope::encode(&envelope::decode(&datum).unwrap(), &mut written).unwrap();
         assert_eq!(written, datum, "{meaning}");

@@ -30,13 +30,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("walbraid-apply", &["walbraid-schemas"]),
     (
         "walbraid-reader",
-&["walbraid-kafka", "walbraid-schemas", "walbraid-wire"],
+        &["walbraid-kafka", "walbraid-schemas", "walbraid-wire"],
     ),
     (
         "walbraid-subscriber",
         &[
             "walbraid-apply",
-"walbraid-kafka",
+            "walbraid-kafka",
             "walbraid-reader",
             "walbraid-schemas",
             "walbraid-wire",
@@ -86,7 +86,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "walbraid-catalog",
             "walbraid-consumer",
             "walbraid-export",
-"walbraid-kafka",
+            "walbraid-kafka",
             "walbraid-producer",
             "walbraid-reader",
             "walbraid-schemas",

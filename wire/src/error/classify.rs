@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_role_keeps_its_released_exit_codes() {
+    fn each_role_has_its_exit_codes() {
         let roles = [
             ServerRole::Publisher,
             ServerRole::Subscriber,

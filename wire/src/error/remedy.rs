@@ -22,12 +22,8 @@ const ROLE_LOOKUP: &str = "InitializeSessionUserId";
 const CONNECT_CHECK: &str = "CheckMyDatabase";
 
 impl Error {
-    /// The hint for this error, if one is known. `side` is "publisher" or "subscriber".
-    pub fn remedy(&self, side: &str) -> Option<String> {
-        self.suggest_remedy(side, &name_url_key(side))
-    }
-
-    /// Like [`Self::remedy`], for a connection string that the user gave in `url`.
+    /// The hint for this error, if one is known. `side` is "publisher" or "subscriber", and `url`
+    /// names the setting that holds its connection string.
     pub(super) fn suggest_remedy(&self, side: &str, url: &str) -> Option<String> {
         let remedy = match self {
             _ if self.is_standby() => name_primary(url),
@@ -149,8 +145,12 @@ fn origin_function(message: &str) -> Option<&str> {
 mod tests {
     use super::*;
 
+    fn suggest(error: &Error, side: &str) -> Option<String> {
+        error.suggest_remedy(side, &name_url_key(side))
+    }
+
     fn check(error: &Error, expected: Option<&str>) {
-        let found = error.remedy("publisher");
+        let found = suggest(error, "publisher");
         match expected {
             Some(words) => assert!(
                 found.as_ref().is_some_and(|f| f.contains(words)),
@@ -182,11 +182,7 @@ mod tests {
             refused(NO_PASSWORD),
         ] {
             check(&error, Some("run init's script for the publisher"));
-            assert!(
-                error
-                    .remedy("server")
-                    .is_some_and(|remedy| !remedy.contains("init"))
-            );
+            assert!(suggest(&error, "server").is_some_and(|remedy| !remedy.contains("init")));
         }
         check(&refused("another method"), None);
         check(
@@ -200,7 +196,7 @@ mod tests {
         check(&server("28000", "peer", None), None);
         check(&server("3D000", "", None), Some("\"publisher.url\""));
         let of_standby = "Specify the publisher's database in \"publisher.standby_url\".";
-        let remedy = server("3D000", "", None).remedy("standby");
+        let remedy = suggest(&server("3D000", "", None), "standby");
         assert_eq!(remedy.as_deref(), Some(of_standby));
         check(&server("42P01", "", None), None);
         check(

@@ -65,9 +65,9 @@ pub struct ServerError {
     /// Character position in the statement, from 1.
     pub position: Option<u32>,
     /// Character position in `internal_query`, from 1.
-    pub internal_position: Option<u32>,
+    pub(crate) internal_position: Option<u32>,
     /// The text of a failed internal statement, such as one that a function ran.
-    pub internal_query: Option<String>,
+    pub(crate) internal_query: Option<String>,
     pub context: Option<String>,
     /// The schema of the affected object.
     pub schema: Option<String>,

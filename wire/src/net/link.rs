@@ -12,7 +12,7 @@ pub(crate) struct ServerLink {
     pub transport: SessionTransport,
     pub endpoint: ServerEndpoint,
     /// The hash of the server's certificate, for channel binding. `None` without TLS.
-    pub server_end_point: Option<Vec<u8>>,
+    pub(crate) server_end_point: Option<Vec<u8>>,
     pub password: Option<String>,
 }
 

@@ -36,7 +36,7 @@ pub(crate) const BROKEN_OFF: ErrorKind = ErrorKind::ConnectionAborted;
 /// A socket after TLS negotiation.
 pub(crate) struct NegotiatedSocket {
     pub transport: SessionTransport,
-    pub server_end_point: Option<Vec<u8>>,
+    pub(crate) server_end_point: Option<Vec<u8>>,
 }
 
 /// Negotiates TLS. In a mode below `require`, the socket stays unencrypted if the server declines.
@@ -46,7 +46,7 @@ pub(crate) async fn encrypt(
     endpoint: &ServerEndpoint,
 ) -> Result<NegotiatedSocket, Error> {
     let server = endpoint.name();
-    let config = config(options).map_err(|problem| problem.at(&server))?;
+    let config = config(options).map_err(TlsFileError::into_error)?;
     if !options.direct && !ask(&mut stream, &server).await? {
         if options.mode >= SslMode::Require {
             return Err(refused(&server, "server does not support SSL"));
@@ -178,7 +178,7 @@ impl TlsFileError {
         }
     }
 
-    fn at(self, _server: &str) -> Error {
+    fn into_error(self) -> Error {
         Error::Configuration {
             message: self.message,
             hint: self.hint,

@@ -63,11 +63,11 @@ impl fmt::Display for Host {
 /// The keepalive and timeout settings of a TCP socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TcpOptions {
-    pub keepalives: bool,
-    pub keepalives_idle: Duration,
-    pub keepalives_interval: Duration,
-    pub keepalives_count: u32,
-    pub user_timeout: Option<Duration>,
+    pub(crate) keepalives: bool,
+    pub(crate) keepalives_idle: Duration,
+    pub(crate) keepalives_interval: Duration,
+    pub(crate) keepalives_count: u32,
+    pub(crate) user_timeout: Option<Duration>,
 }
 
 /// The `channel_binding` parameter.

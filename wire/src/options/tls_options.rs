@@ -44,14 +44,14 @@ pub(crate) struct TlsOptions {
     pub roots: TrustRoots,
     pub certificate: Option<PathBuf>,
     /// `sslcert` was specified, so the file must exist.
-    pub certificate_named: bool,
+    pub(crate) certificate_named: bool,
     pub key: Option<PathBuf>,
     pub revoked: Option<PathBuf>,
     /// `sslcrl` was specified, so the file must exist.
-    pub revoked_named: bool,
-    pub send_name: bool,
-    pub version_min: TlsVersion,
-    pub version_max: TlsVersion,
+    pub(crate) revoked_named: bool,
+    pub(crate) send_name: bool,
+    pub(crate) version_min: TlsVersion,
+    pub(crate) version_max: TlsVersion,
 }
 
 impl TlsOptions {

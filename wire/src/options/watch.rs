@@ -23,7 +23,7 @@ pub(crate) struct WatchedSocket {
     /// A second handle of the socket.
     pub handle: OwnedFd,
     /// Bytes have arrived since the watch last looked.
-    pub has_received: AtomicBool,
+    pub(crate) has_received: AtomicBool,
     /// The session was ended because its server has been replaced.
     pub is_abandoned: Arc<AtomicBool>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct WatchState {
     /// The watch task, which runs while there are sessions.
     pub task: Option<JoinHandle<()>>,
     /// The server refuses to report its timeline, so it is not asked again.
-    pub is_unsupported: bool,
+    pub(crate) is_unsupported: bool,
 }
 
 impl FailoverWatch {

@@ -262,7 +262,7 @@ pub struct Field {
     pub attribute: i16,
     pub type_oid: u32,
     /// Length of the type; negative for variable length.
-    pub type_length: i16,
+    pub(crate) type_length: i16,
     pub type_modifier: i32,
     /// The value is in binary format.
     pub binary: bool,

@@ -165,11 +165,6 @@ impl Sender {
         self.buffer.extend_from_slice(&[b'c', 0, 0, 0, 4]);
     }
 
-    /// CopyFail: aborts the copy with this reason.
-    pub fn copy_fail(&mut self, reason: &str) {
-        self.message(b'f', |body| body.c_string(reason));
-    }
-
     /// Terminate: the session ends.
     pub fn terminate(&mut self) {
         self.buffer.extend_from_slice(&[b'X', 0, 0, 0, 4]);
@@ -469,7 +464,6 @@ mod tests {
         check(Sender::copy_done, b"c\0\0\0\x04").await;
         check(Sender::terminate, b"X\0\0\0\x04").await;
         check(|s| s.copy_data(b"abc"), b"d\0\0\0\x07abc").await;
-        check(|s| s.copy_fail("no"), b"f\0\0\0\x07no\0").await;
         check(
             |s| {
                 s.sync();

@@ -70,7 +70,7 @@ impl ReplicationOptions {
     }
 
     /// The newest protocol of pgoutput that a server has.
-    pub fn newest_protocol(version: ServerVersion) -> u32 {
+    pub(crate) fn newest_protocol(version: ServerVersion) -> u32 {
         match version.major {
             ..14 => 1,
             14 => 2,

@@ -60,7 +60,7 @@ pub(crate) struct StartedSession {
     pub buffer: BytesMut,
     pub parameters: BTreeMap<String, String>,
     pub process_id: i32,
-    pub secret_key: Bytes,
+    pub(crate) secret_key: Bytes,
 }
 
 /// Runs the exchange on an open link.

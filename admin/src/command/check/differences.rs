@@ -38,7 +38,7 @@ pub(super) async fn check(
     let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
     let (mut differences, mut comparison) = (Vec::new(), None);
     if config.consumer.replication.replicates_ddl && !postpones_schema(config) {
-        match compare(config, &subscriber, findings).await {
+        match compare(config, findings).await {
             Ok(found) => (differences, comparison) = found,
             Err(cause) => findings.push(unchecked(SCHEMA, &cause)),
         }
@@ -94,7 +94,6 @@ fn is_pending(config: &Config, work: &PendingWork, finding: &Finding) -> bool {
 /// Returns the differences with their comparison, and adds the other results to `findings`.
 async fn compare(
     config: &Config,
-    subscriber: &Session,
     findings: &mut Vec<Finding>,
 ) -> Result<(Vec<SchemaDifference>, Option<SchemaComparison>), Stop> {
     let mut servers = SchemaComparer::open(config, APPLICATION).await?;

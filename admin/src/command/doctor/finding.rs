@@ -24,7 +24,7 @@ impl FindingLevel {
 
 /// A holder or an effect.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct DoctorFinding {
+pub struct DoctorFinding {
     pub level: FindingLevel,
     pub kind: String,
     /// The session, prepared transaction, slot, table, index, database or setting.

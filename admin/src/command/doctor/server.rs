@@ -34,7 +34,7 @@ SELECT current_database() AS database, quote_ident(current_user) AS role,
 
 /// The result for one server. The field names are those of `--json`.
 #[derive(Serialize)]
-pub(crate) struct ServerReport {
+pub struct ServerReport {
     server: String,
     version: String,
     database: String,

@@ -31,7 +31,7 @@ use crate::operator::options::init::{EXAMPLE_KAFKA, EXAMPLE_PUBLISHER, InitArgs,
 const CONNECTOR_CLASS: &str = "io.debezium.connector.postgresql.PostgresConnector";
 
 /// The result of reading a connector's file.
-pub(crate) struct ConnectorImport {
+pub struct ConnectorImport {
     /// The lines that account for the properties.
     pub report: Vec<String>,
     /// The options with which `init` continues, unless there are blockers.

@@ -33,7 +33,7 @@ pub async fn consume_until(
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
     let stream = SubscriberStream::open(&config, APPLICATION).await?;
-    let (config, options) = (&stream.config, &stream.config.consumer.replication);
+    let config = &stream.config;
     let mut consumer = SoleConsumer::open(&config.consumer, metrics).await?;
     consumer.require_alone().await?;
     inspect_all(&config.producer.kafka, PATIENCE).await?;

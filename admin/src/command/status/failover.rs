@@ -13,7 +13,7 @@ use crate::servers::stream_slot;
 /// The protection of a stream against a failover. Empty if the publisher was not reached, or if the
 /// slot is on a standby.
 #[derive(Default)]
-pub(crate) struct FailoverReport(Option<FailoverProtection>);
+pub struct FailoverReport(Option<FailoverProtection>);
 
 impl FailoverReport {
     /// Queries the publisher's hosts. Another part of the report names an unreachable primary.

@@ -19,7 +19,7 @@ const LINES_MAX: usize = 5;
 
 /// A prepared transaction of the publisher's database.
 #[derive(Debug, Clone)]
-pub(crate) struct OnPublisher {
+pub struct OnPublisher {
     gid: String,
     /// How many transactions began since: what vacuum may not look beyond.
     age_transactions: i64,
@@ -27,7 +27,7 @@ pub(crate) struct OnPublisher {
 
 /// Those of one lane.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PreparedSummary {
+pub struct PreparedSummary {
     pub status: PreparedStatus,
     /// None if the publisher could not be asked.
     pub(super) on_publisher: Option<Vec<OnPublisher>>,

@@ -23,7 +23,7 @@ pub(super) async fn ask_promptly<T>(
 
 /// The standby that serves the copies, and perhaps the slot.
 #[derive(Default)]
-pub(crate) struct StandbyReport {
+pub struct StandbyReport {
     pub(super) has_slot: bool,
     /// The WAL that it has not replayed. `None` if it cannot be used at all.
     pub(super) replay_lag_bytes: Option<u64>,

@@ -64,7 +64,7 @@ impl ProblemKind {
 }
 
 /// One reason why a stream is not known to be healthy.
-pub(crate) struct StreamProblem {
+pub struct StreamProblem {
     kind: ProblemKind,
     /// Such as "lane 0 is stopped".
     pub title: String,

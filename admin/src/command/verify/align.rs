@@ -60,7 +60,7 @@ const LOCKED: AlignmentAbort =
     AlignmentAbort::Retry("Another session has locked the table on the subscriber.");
 
 /// All sessions of a run.
-pub(crate) struct ServerPair<'a> {
+pub struct ServerPair<'a> {
     pub config: &'a Config,
     pub options: &'a VerifyArgs,
     stream: Stream,

@@ -37,7 +37,7 @@ impl DifferenceKind {
 
 /// A row's `tableoid` and `ctid`, valid under the snapshot.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct RowLocation {
+pub struct RowLocation {
     pub table: u32,
     page: u32,
     item: u16,
@@ -90,7 +90,7 @@ impl RowGroup {
     }
 }
 
-pub(crate) struct RowDifference {
+pub struct RowDifference {
     pub kind: DifferenceKind,
     pub count: i64,
     pub(super) key_hash: i64,

@@ -12,7 +12,7 @@ use walbraid_subscriber::inspect::{Narrowing, PublishedOutline};
 
 use super::conversion::{ColumnType, output};
 
-pub(crate) struct ComparedColumn {
+pub struct ComparedColumn {
     pub name: String,
     /// The values to compare.
     pub(super) values: [String; 2],
@@ -42,7 +42,7 @@ impl ComparedColumn {
     }
 }
 
-pub(crate) struct ComparisonPlan {
+pub struct ComparisonPlan {
     pub name: TableName,
     pub(super) oids: [u32; 2],
     /// The table for FROM, with ONLY unless it is partitioned.

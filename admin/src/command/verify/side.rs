@@ -50,7 +50,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-pub(crate) struct VerifySide {
+pub struct VerifySide {
     sessions: Vec<Session>,
 }
 

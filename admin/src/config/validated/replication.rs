@@ -11,7 +11,7 @@ use super::{ConfigValidator, conflicts, schema_map, table_sync};
 
 /// What to do about a table that would be published without a replica identity.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum KeylessTables {
+pub enum KeylessTables {
     /// Do not publish.
     Refuse,
     /// Give it REPLICA IDENTITY FULL.

@@ -119,7 +119,7 @@ pub struct CutoverArgs {
 
 /// A kind of reason for which `cutover` or `promote` refuses to call a switch safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum ObstacleKind {
+pub enum ObstacleKind {
     Schema,
     Deferred,
     Index,

@@ -109,7 +109,7 @@ pub struct InitArgs {
 
 /// The output of `init --print-kafka`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub(crate) enum KafkaListFormat {
+pub enum KafkaListFormat {
     /// A shell script with kafka-topics.sh and kafka-acls.sh
     Commands,
     /// Resources for Strimzi's operators

@@ -48,7 +48,7 @@ JOIN pg_namespace n ON n.oid = c.relnamespace WHERE NOT i.indisvalid";
 
 /// The work that the stream will do by itself. Failed work is not part of it.
 #[derive(Default)]
-pub(crate) struct PendingWork {
+pub struct PendingWork {
     /// The servers may have been read on different sides of a schema change.
     pub(crate) has_schema_changes: bool,
     /// The stream was seen to apply everything that the publisher had committed.

@@ -12,7 +12,7 @@ use walbraid_subscriber::store::lanes::sessions::{self, IndexBuild, OpenTransact
 use crate::servers::session::{OrStop, Session};
 
 /// An open transaction with schema changes.
-pub(crate) struct RunningSchemaChange(OpenTransaction);
+pub struct RunningSchemaChange(OpenTransaction);
 
 impl RunningSchemaChange {
     pub async fn read(subscriber: &Session, stream: &str) -> Result<Option<Self>, Stop> {

@@ -73,7 +73,6 @@ impl StepExecutor<'_> {
                 (table, format!("{column} IS DISTINCT FROM NULL"))
             }
             (Some(CopyNeed::UnknownValues(table)), _) => return Ok(self.replicated(table)),
-            _ => return Ok(Vec::new()),
         };
         let tables = self.replicated(table);
         if tables.is_empty() {

@@ -26,7 +26,7 @@ const KEYWORDS: &str = "SELECT word FROM pg_get_keywords() WHERE catcode <> 'U'"
 
 /// An object that differs, and that has no statement because its translation is not certain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct UntranslatedObject {
+pub struct UntranslatedObject {
     pub object: ObjectId,
     /// A clause that follows "because".
     pub reason: String,

@@ -39,7 +39,7 @@ WHERE NOT EXISTS (SELECT FROM pg_depend
 
 /// Something in the scope of the comparison that it does not cover.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct UncomparedObject {
+pub struct UncomparedObject {
     /// Its kind and name, for people.
     pub name: String,
     /// Whether only the publisher has an object of this name.

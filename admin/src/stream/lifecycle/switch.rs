@@ -13,7 +13,7 @@ use walbraid_schemas::process::shell::shell_word;
 
 /// A switch that is running, or was interrupted.
 #[derive(Clone, Debug)]
-pub(crate) struct UnfinishedSwitch {
+pub struct UnfinishedSwitch {
     stream: String,
     pub(crate) phase: SwitchPhase,
     since: SystemTime,

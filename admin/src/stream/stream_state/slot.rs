@@ -41,7 +41,7 @@ pub(crate) struct SlotMessages {
 }
 
 /// A slot as the publisher or its standby lists it.
-pub(crate) struct SlotState {
+pub struct SlotState {
     pub name: String,
     /// `None` if the slot does not exist.
     pub row: Option<Slot>,

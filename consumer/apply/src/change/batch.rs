@@ -39,7 +39,6 @@ pub use self::gathering::{Gathering, Run};
 pub use self::rows::{Rows, copy_row};
 
 use crate::mapping::{Mapped, Target, table_of, target};
-pub(crate) use crate::sql::batch_form::Allowed;
 pub use crate::sql::batch_form::Form;
 use crate::table::relation::RelationKind;
 use crate::transaction::unit::{JOIN_UNIT_CHANGES_MIN, Unit};

@@ -10,7 +10,7 @@ use crate::text::quote;
 
 /// What was to be done to the row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MissingKind {
+pub enum MissingKind {
     /// `update_missing`.
     Update,
     /// `delete_missing`.

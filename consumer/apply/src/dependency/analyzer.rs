@@ -122,7 +122,7 @@ impl Hasher for IdentityHasher {
 
 impl ConflictHash {
     /// Creates a hash for `touches_max` key accesses in all. A unit that does not fit runs alone.
-    pub fn new(touches_max: usize) -> Self {
+    pub(crate) fn new(touches_max: usize) -> Self {
         Self {
             entries: HashMap::default(),
             touched: HashMap::new(),
@@ -133,7 +133,7 @@ impl ConflictHash {
     }
 
     /// Finds the unit's predecessors and records its keys. Units must be passed in lane order.
-    pub fn analyze(&mut self, unit: UnitId, scope: &Scope, touches: &[Touch]) -> Analysis {
+    pub(crate) fn analyze(&mut self, unit: UnitId, scope: &Scope, touches: &[Touch]) -> Analysis {
         let fits = self.touches + touches.len() < self.touches_max;
         let mut predecessors = Vec::new();
         let alone = match scope {
@@ -215,7 +215,7 @@ impl ConflictHash {
     }
 
     /// Removes the keys of a committed unit, so that no later unit depends on it.
-    pub fn committed(&mut self, unit: UnitId) {
+    pub(crate) fn committed(&mut self, unit: UnitId) {
         let Some(mut touched) = self.touched.remove(&unit) else {
             return;
         };
@@ -237,22 +237,12 @@ impl ConflictHash {
     }
 
     /// The number of key accesses (reads, writes and frees) recorded for uncommitted units.
-    pub fn touches(&self) -> usize {
+    pub(crate) fn touches(&self) -> usize {
         self.touches
     }
 
-    /// The number of distinct keys in the hash.
-    pub fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    /// True if the hash has no keys.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
     /// Removes all units and keys.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.touched.clear();
         self.touches = 0;

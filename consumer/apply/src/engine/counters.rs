@@ -48,7 +48,7 @@ pub struct Tally {
 
 /// The counts of the analyzed transactions that change one table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TableTally {
+pub struct TableTally {
     /// `schema.table`.
     pub name: Arc<str>,
     /// The number of transactions for each dependence of their unit, as in [`Dependence::ALL`].
@@ -70,7 +70,7 @@ pub struct Named {
 
 /// The count of transactions that had to wait for an earlier unit because of one table or index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeyTally {
+pub struct KeyTally {
     /// The table or index of the conflict key.
     pub key: Named,
     /// The number of transactions.
@@ -79,7 +79,7 @@ pub(crate) struct KeyTally {
 
 /// The count of transactions that ran alone, or had one conflict key for a whole table or index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SerialTally {
+pub struct SerialTally {
     /// The table or index, or `None` if the reason concerns no table of the subscriber.
     pub of: Option<Named>,
     /// The number of transactions.

@@ -71,7 +71,7 @@ pub struct RecordedUnit {
 
 /// A unit's dependency on an earlier unit, or on another lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RecordedEdge {
+pub struct RecordedEdge {
     /// The earlier unit, which may predate the recording. The id is 0 for a wait for another lane.
     pub unit: UnitId,
     /// The table or index on which the units conflict, or a description of the wait for another

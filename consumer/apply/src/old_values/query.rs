@@ -20,7 +20,7 @@ use crate::text::quote;
 
 /// The statement that reads old values of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Query {
+pub struct Query {
     /// The text; its parameters are of type text[].
     pub sql: String,
     /// How many parameters it has.

@@ -79,7 +79,7 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     /// A resolver that keeps at most that many rows.
-    pub fn new(enabled: bool, rows_max: usize, transaction_bytes_max: usize) -> Self {
+    pub(crate) fn new(enabled: bool, rows_max: usize, transaction_bytes_max: usize) -> Self {
         Self {
             enabled,
             transaction_bytes_max,
@@ -100,7 +100,7 @@ impl Resolver {
     }
 
     /// Begins anew, where everything up to `applied` has returned and nothing is in flight.
-    pub fn restart(&mut self, applied: Lsn) {
+    pub(crate) fn restart(&mut self, applied: Lsn) {
         self.overlay.restart(applied);
         self.reads.clear();
         self.large = None;
@@ -116,12 +116,12 @@ impl Resolver {
     }
 
     /// Old values are resolved, where several workers apply.
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.enabled
     }
 
     /// Nobody wants anything: one worker applies.
-    pub fn rest(&mut self) {
+    pub(crate) fn rest(&mut self) {
         if self.scanned > 0 || self.wall || !self.overlay.is_empty() {
             self.overlay.forget();
             self.overlay.has_forgotten();
@@ -138,7 +138,12 @@ impl Resolver {
 
     /// Looks through what waits, sends what is to be read, and says how many of the window's first
     /// transactions may be analysed now.
-    pub fn ready(&mut self, now_ms: u64, window: &Window, actions: &mut Vec<Action>) -> usize {
+    pub(crate) fn ready(
+        &mut self,
+        now_ms: u64,
+        window: &Window,
+        actions: &mut Vec<Action>,
+    ) -> usize {
         self.scan(now_ms, window);
         if !self.overlay.is_blind() {
             self.reads.send(&mut self.overlay, actions);
@@ -220,7 +225,7 @@ impl Resolver {
     }
 
     /// The lane could go on, were it not for a read. True if it goes on without.
-    pub fn hold(&mut self, now_ms: u64) -> bool {
+    pub(crate) fn hold(&mut self, now_ms: u64) -> bool {
         let since_ms = *self.held_since_ms.get_or_insert(now_ms);
         if now_ms < since_ms + HOLD_MS && self.large.is_none() {
             return false;
@@ -237,7 +242,7 @@ impl Resolver {
     }
 
     /// What knows the old values of a transaction that is analysed.
-    pub fn at(&mut self, transaction: &Transaction) -> &mut dyn OldValues {
+    pub(crate) fn at(&mut self, transaction: &Transaction) -> &mut dyn OldValues {
         match self.enabled {
             true => self.overlay.at(transaction.commit_lsn),
             false => &mut self.nothing,
@@ -245,7 +250,7 @@ impl Resolver {
     }
 
     /// A unit of which nothing is told; a large one takes long.
-    pub fn pass(&mut self, unit: &Unit, is_large: bool) {
+    pub(crate) fn pass(&mut self, unit: &Unit, is_large: bool) {
         if let Some(last) = unit.transactions.last() {
             self.large = is_large.then_some(last.commit_lsn).or(self.large);
             self.overlay.pass(last.commit_lsn);
@@ -253,7 +258,7 @@ impl Resolver {
     }
 
     /// The first `transactions` of the window were analysed.
-    pub fn taken(&mut self, transactions: usize) {
+    pub(crate) fn taken(&mut self, transactions: usize) {
         self.held_since_ms = None;
         self.front += transactions as u64;
         self.scanned = self.scanned.saturating_sub(transactions);
@@ -271,19 +276,25 @@ impl Resolver {
     }
 
     /// The answer to a read; none if it failed.
-    pub fn answered(&mut self, now_ms: u64, read: ReadId, answer: Option<&[OldRow]>, took_us: u64) {
+    pub(crate) fn answered(
+        &mut self,
+        now_ms: u64,
+        read: ReadId,
+        answer: Option<&[OldRow]>,
+        took_us: u64,
+    ) {
         let answer = (answer, took_us);
         self.reads.answered(now_ms, read, answer, &mut self.overlay);
     }
 
     /// Everything up to that end has returned.
-    pub fn applied(&mut self, applied: Lsn) {
+    pub(crate) fn applied(&mut self, applied: Lsn) {
         self.large.take_if(|large| *large < applied);
         self.overlay.applied(applied);
     }
 
     /// What it has cost so far.
-    pub fn cost(&self) -> Cost {
+    pub(crate) fn cost(&self) -> Cost {
         Cost {
             unknown: self.overlay.unknown(),
             ..self.reads.cost

@@ -89,7 +89,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// Creates a `Pace` without any measurements.
-    pub fn new(workers: Workers) -> Self {
+    pub(crate) fn new(workers: Workers) -> Self {
         Self {
             workers,
             transaction_us: None,
@@ -103,7 +103,13 @@ impl Pace {
 
     /// Records that a unit with this many transactions and changes kept its connection busy for
     /// `busy_us`. `behind` means that a backlog is waiting to be applied.
-    pub fn worked(&mut self, transactions: usize, changes: usize, busy_us: u64, behind: bool) {
+    pub(crate) fn worked(
+        &mut self,
+        transactions: usize,
+        changes: usize,
+        busy_us: u64,
+        behind: bool,
+    ) {
         self.largest_recent_unit = transactions.max(self.largest_recent_unit * 7 / 8);
         let transactions = transactions.max(1) as f64;
         let us = busy_us as f64 / transactions;
@@ -142,17 +148,17 @@ impl Pace {
     }
 
     /// Lowers the wanted number of workers to at most `workers`, but not below one.
-    pub fn at_most(&mut self, workers: usize) {
+    pub(crate) fn at_most(&mut self, workers: usize) {
         self.wanted_workers = self.wanted_workers.min(workers.max(1));
     }
 
     /// Returns the number of workers that should be active.
-    pub fn workers(&self) -> usize {
+    pub(crate) fn workers(&self) -> usize {
         self.wanted_workers
     }
 
     /// Returns how many transactions a unit may take with `workers` active workers, up to `most`.
-    pub fn group(&self, workers: usize, most: usize) -> usize {
+    pub(crate) fn group(&self, workers: usize, most: usize) -> usize {
         if workers == 1 {
             return most;
         }
@@ -183,7 +189,7 @@ impl Pace {
     }
 
     /// The average busy time per transaction in microseconds, or `None` before the first commit.
-    pub fn transaction_us(&self) -> Option<u64> {
+    pub(crate) fn transaction_us(&self) -> Option<u64> {
         self.transaction_us.map(|us| us as u64)
     }
 }

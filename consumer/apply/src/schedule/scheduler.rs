@@ -125,7 +125,7 @@ pub(crate) struct Scheduler {
 
 impl Scheduler {
     /// Creates the pool. With a fixed size, all sessions count as open; otherwise only the first.
-    pub fn new(workers: Workers, limits: InFlightLimits) -> Self {
+    pub(crate) fn new(workers: Workers, limits: InFlightLimits) -> Self {
         let mut scheduler = Self {
             workers: (0..workers.most()).map(|_| Worker::default()).collect(),
             limits,
@@ -137,7 +137,7 @@ impl Scheduler {
     }
 
     /// Chooses the worker for a unit of this size, if a permitted one has room.
-    pub fn place(&self, bound: Bound, size_bytes: usize) -> Option<WorkerId> {
+    pub(crate) fn place(&self, bound: Bound, size_bytes: usize) -> Option<WorkerId> {
         let room = |id: &WorkerId| {
             self.workers
                 .get(id.0)
@@ -159,7 +159,7 @@ impl Scheduler {
     }
 
     /// Whether no worker has room for another unit.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.place(Bound::Free, 0).is_none()
     }
 
@@ -170,12 +170,12 @@ impl Scheduler {
     }
 
     /// The maximum number of workers.
-    pub fn most(&self) -> usize {
+    pub(crate) fn most(&self) -> usize {
         self.workers.len()
     }
 
     /// The number of workers up to and including the last busy one.
-    pub fn busy(&self) -> usize {
+    pub(crate) fn busy(&self) -> usize {
         let busy = |worker: &Worker| !worker.units.is_empty() || worker.abandoning.is_some();
         self.workers
             .iter()
@@ -185,7 +185,7 @@ impl Scheduler {
 
     /// Marks the highest-numbered open session as closed and returns its worker, if that worker is
     /// idle and its commits are durable. The first worker always stays.
-    pub fn dismiss(&mut self, durable: Lsn) -> Option<WorkerId> {
+    pub(crate) fn dismiss(&mut self, durable: Lsn) -> Option<WorkerId> {
         let last = self.joined().checked_sub(1).filter(|last| *last > 0)?;
         let worker = self.workers.get_mut(last)?;
         let is_idle = worker.units.is_empty() && worker.abandoning.is_none();
@@ -195,7 +195,7 @@ impl Scheduler {
     }
 
     /// How many workers are given units.
-    pub fn effective(&self) -> usize {
+    pub(crate) fn effective(&self) -> usize {
         self.effective
     }
 
@@ -208,7 +208,7 @@ impl Scheduler {
     }
 
     /// Marks only the first `workers` sessions as open. Call it before any unit is sent.
-    pub fn open(&mut self, workers: usize) {
+    pub(crate) fn open(&mut self, workers: usize) {
         for (number, worker) in self.workers.iter_mut().enumerate() {
             worker.joined = number < workers;
         }
@@ -216,13 +216,13 @@ impl Scheduler {
     }
 
     /// How many workers have an open session.
-    pub fn joined(&self) -> usize {
+    pub(crate) fn joined(&self) -> usize {
         let joined = |worker: &&Worker| worker.joined;
         self.workers.iter().filter(joined).count()
     }
 
     /// How many more units may be formed, if `unfinished` units are uncommitted.
-    pub fn room(&self, unfinished: usize) -> usize {
+    pub(crate) fn room(&self, unfinished: usize) -> usize {
         (self.limits.units_max.max(1) * self.effective).saturating_sub(unfinished)
     }
 
@@ -239,12 +239,12 @@ impl Scheduler {
     }
 
     /// The worker with this id, if it exists.
-    pub fn worker(&mut self, id: WorkerId) -> Option<&mut Worker> {
+    pub(crate) fn worker(&mut self, id: WorkerId) -> Option<&mut Worker> {
         self.workers.get_mut(id.0)
     }
 
     /// Empties all queues and voids all earlier orders. Only the initial sessions count as open.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         for (number, worker) in self.workers.iter_mut().enumerate() {
             *worker = Worker {
                 joined: number < self.initial,

@@ -155,7 +155,7 @@ impl Allowed {
     }
 
     /// True if the table may have that form.
-    pub fn allows(&self, form: Form) -> bool {
+    pub(crate) fn allows(&self, form: Form) -> bool {
         match form {
             Form::Copy => self.copy,
             Form::Update => self.update,

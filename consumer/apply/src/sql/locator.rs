@@ -38,7 +38,7 @@ const EXACT_TYPES: [u32; 9] = [16, 17, 20, 21, 23, 1082, 1114, 1184, 2950];
 
 /// The statement that has to run before another one, which changes the row that it finds.
 #[derive(Debug)]
-pub(crate) struct Locator {
+pub struct Locator {
     statement: Arc<Statement>,
     /// Places of its parameters among those of the change.
     takes: Mask,

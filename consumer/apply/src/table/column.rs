@@ -4,7 +4,7 @@ use walbraid_schemas::table::Carrier;
 
 /// Where one published column goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MappedColumn {
+pub struct MappedColumn {
     /// Place in the subscriber's `Relation::columns`.
     pub column: usize,
     /// How its values travel in the log.
@@ -38,7 +38,7 @@ impl MappedColumn {
 /// refuses in an UPDATE; such a row is deleted and inserted again in one statement. Foreign keys
 /// act on that, so a row whose value stays is never treated so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Moves {
+pub enum Moves {
     /// The relation has no such column among the published ones.
     Never,
     /// When old and new value differ; the old one is always known.

@@ -21,7 +21,7 @@ use crate::table::relation::{Operator, Relation, UniqueIndex};
 
 /// A column that takes part in a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LookupColumn {
+pub struct LookupColumn {
     /// Place in the publisher's columns.
     pub source: usize,
     /// Place in the subscriber's columns.
@@ -36,7 +36,7 @@ pub(crate) struct LookupColumn {
 
 /// How a lookup finds a NULL, which is equal to nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Nulls {
+pub enum Nulls {
     /// The publisher's identity has none.
     Never,
     /// By a statement of its own: an index serves `= $1`, and serves `IS NULL`, but is read from

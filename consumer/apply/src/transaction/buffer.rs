@@ -118,7 +118,7 @@ pub(crate) struct Buffer {
 
 impl Buffer {
     /// Creates a buffer that continues after `position`.
-    pub fn new(position: Position, transaction_memory_bytes: usize) -> Self {
+    pub(crate) fn new(position: Position, transaction_memory_bytes: usize) -> Self {
         Self {
             reader: Reader::new(position, Start::Offset),
             link: None,
@@ -135,7 +135,7 @@ impl Buffer {
     }
 
     /// Prepares for reading from another offset. Returns true if it discards an open transaction.
-    pub fn restart(&mut self, start: Start) -> bool {
+    pub(crate) fn restart(&mut self, start: Start) -> bool {
         self.reader.restart(start);
         if let Some(awaited) = &mut self.awaited {
             // The COMMIT PREPARED is complete and stays, but the read request must be repeated.
@@ -148,7 +148,7 @@ impl Buffer {
     }
 
     /// Adds the lane's next record, and appends the resulting outputs to `out`.
-    pub fn record(&mut self, now_ms: u64, record: Record, out: &mut Vec<Buffered>) {
+    pub(crate) fn record(&mut self, now_ms: u64, record: Record, out: &mut Vec<Buffered>) {
         let step = self.reader.offer(record.offset, &record.envelope);
         if step.voided
             && self
@@ -280,13 +280,13 @@ impl Buffer {
     }
 
     /// The gid of the prepared transaction to read from the store, unless it is already requested.
-    pub fn wants(&self) -> Option<Arc<str>> {
+    pub(crate) fn wants(&self) -> Option<Arc<str>> {
         self.awaited.as_ref().filter(|one| one.read.is_none())?;
         self.link.as_ref()?.transaction.gid.clone()
     }
 
     /// Returns the read request for the gid that [`Self::wants`] reports, and marks it as sent.
-    pub fn ask(&mut self) -> Option<Wanted> {
+    pub(crate) fn ask(&mut self) -> Option<Wanted> {
         let gid = self.wants()?;
         self.last_request += 1;
         let read = self.last_request;
@@ -301,7 +301,7 @@ impl Buffer {
     }
 
     /// True while a COMMIT PREPARED waits for the store. No record of the topic may be added then.
-    pub fn awaits(&self) -> bool {
+    pub(crate) fn awaits(&self) -> bool {
         self.awaited.is_some()
     }
 
@@ -311,13 +311,13 @@ impl Buffer {
     }
 
     /// The COMMIT PREPARED that waits for its records from the store, if any.
-    pub fn awaited(&self) -> Option<&Transaction> {
+    pub(crate) fn awaited(&self) -> Option<&Transaction> {
         self.awaited.as_ref()?;
         self.link.as_ref().map(|link| &link.transaction)
     }
 
     /// Adds the next record that was read from the store for the waiting COMMIT PREPARED.
-    pub fn stored(&mut self, record: Record, last: bool, out: &mut Vec<Buffered>) {
+    pub(crate) fn stored(&mut self, record: Record, last: bool, out: &mut Vec<Buffered>) {
         let (Some(link), Some(awaited)) = (self.link.as_mut(), self.awaited.as_mut()) else {
             return;
         };
@@ -339,7 +339,7 @@ impl Buffer {
 
     /// Handles the reply that the store lacks the awaited transaction. If the transaction may have
     /// been empty, emits its COMMIT PREPARED without changes and returns true.
-    pub fn nothing(&mut self, out: &mut Vec<Buffered>) -> bool {
+    pub(crate) fn nothing(&mut self, out: &mut Vec<Buffered>) -> bool {
         let is_empty = |one: &mut AwaitedCommit| one.may_be_empty && one.records == 0;
         let Some(AwaitedCommit { ending, .. }) = self.awaited.take_if(is_empty) else {
             return false;
@@ -434,28 +434,28 @@ impl Buffer {
     }
 
     /// The Kafka offset of the first record of the arriving transaction, if there is one.
-    pub fn first_offset(&self) -> Option<i64> {
+    pub(crate) fn first_offset(&self) -> Option<i64> {
         self.link.as_ref().map(|link| link.transaction.first_offset)
     }
 
     /// The approximate memory use of the arriving transaction and of cached prepared transactions.
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let link = self.link.as_ref().map_or(0, ArrivingLink::size_bytes);
         link + self.cache.size_bytes()
     }
 
     /// The LSN up to which the lane is known to have no transaction beyond those already read.
-    pub fn quiet_until(&self) -> Lsn {
+    pub(crate) fn quiet_until(&self) -> Lsn {
         self.reader.quiet_until()
     }
 
     /// The position after the last transaction that was read completely, applied or not.
-    pub fn position(&self) -> Position {
+    pub(crate) fn position(&self) -> Position {
         self.reader.position()
     }
 
     /// The producer's notice of why it stopped, unless later records have superseded it.
-    pub fn notice(&self) -> Option<&Notice> {
+    pub(crate) fn notice(&self) -> Option<&Notice> {
         self.notice.as_ref()
     }
 }

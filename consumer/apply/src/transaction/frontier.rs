@@ -35,7 +35,7 @@ pub(crate) struct Frontier {
 
 impl Frontier {
     /// Starts at the position that the subscriber has flushed.
-    pub fn new(position: &Position) -> Self {
+    pub(crate) fn new(position: &Position) -> Self {
         Self {
             applied: position.end_lsn,
             durable: position.end_lsn,
@@ -56,7 +56,7 @@ impl Frontier {
     }
 
     /// Advances the frontier to a unit that has just committed.
-    pub fn committed(&mut self, unit: &Unit, ending: &Ending) {
+    pub(crate) fn committed(&mut self, unit: &Unit, ending: &Ending) {
         debug_assert!(ending.end_lsn > self.applied, "commits out of order");
         self.applied = ending.end_lsn;
         self.applied_commit_time_us = Some(ending.commit_time_us).filter(|time| *time != 0);
@@ -70,7 +70,7 @@ impl Frontier {
 
     /// Advances the durable frontier: the subscriber has flushed the commits up to this end LSN.
     /// A report that is older than the previous one has no effect.
-    pub fn flushed(&mut self, lsn: Lsn) {
+    pub(crate) fn flushed(&mut self, lsn: Lsn) {
         while let Some(mark) = self.committed.pop_front_if(|mark| mark.end_lsn <= lsn) {
             self.durable = mark.end_lsn;
             self.durable_offset = Some(mark.last_offset);
@@ -78,12 +78,12 @@ impl Frontier {
     }
 
     /// End LSN of the newest committed unit.
-    pub fn applied(&self) -> Lsn {
+    pub(crate) fn applied(&self) -> Lsn {
         self.applied
     }
 
     /// End LSN of the newest durable unit.
-    pub fn durable(&self) -> Lsn {
+    pub(crate) fn durable(&self) -> Lsn {
         self.durable
     }
 
@@ -93,17 +93,17 @@ impl Frontier {
     }
 
     /// The publisher's commit time of the newest transaction that was applied, if it is known.
-    pub fn applied_commit_time_us(&self) -> Option<i64> {
+    pub(crate) fn applied_commit_time_us(&self) -> Option<i64> {
         self.applied_commit_time_us
     }
 
     /// Transactions applied since the engine started, not counting PREPARE and ROLLBACK PREPARED.
-    pub fn transactions_applied(&self) -> u64 {
+    pub(crate) fn transactions_applied(&self) -> u64 {
         self.transactions_applied
     }
 
     /// The Kafka offset that may be committed. `open` is the lowest offset not yet applied, if any.
-    pub fn offset(&self, open: Option<i64>) -> Option<i64> {
+    pub(crate) fn offset(&self, open: Option<i64>) -> Option<i64> {
         let durable = self.durable_offset?;
         Some(open.map_or(durable, |open| open.min(durable)))
     }

@@ -37,7 +37,7 @@ pub(super) fn has_parked(targets: &[Target]) -> bool {
 }
 
 /// Replaces the changes to tables that are being copied with INSERTs into `walbraid.parked`.
-pub(crate) fn park(
+pub fn park(
     changes: Vec<Change>,
     targets: &[Target],
     (commit_lsn, part): (Lsn, u32),

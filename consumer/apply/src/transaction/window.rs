@@ -42,7 +42,7 @@ struct WaitingTransaction {
 
 impl Window {
     /// Appends the lane's next transaction. The window must not end with an open transaction.
-    pub fn push(&mut self, transaction: Transaction) {
+    pub(crate) fn push(&mut self, transaction: Transaction) {
         debug_assert!(!self.ends_open(), "a transaction behind an open one");
         let receiving = State::Receiving;
         let is_complete = transaction.ending.is_some();
@@ -76,7 +76,7 @@ impl Window {
     }
 
     /// Adds a piece to the open transaction.
-    pub fn extend(&mut self, extension: Extension) {
+    pub(crate) fn extend(&mut self, extension: Extension) {
         let Some(last) = self.transactions.back_mut() else {
             return;
         };
@@ -103,46 +103,41 @@ impl Window {
     }
 
     /// Removes all transactions.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.transactions.clear();
         self.size_bytes = 0;
     }
 
     /// The number of waiting transactions.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.transactions.len()
     }
 
     /// True if no transaction is waiting.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.transactions.is_empty()
     }
 
     /// The approximate memory use of the waiting transactions.
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.size_bytes
     }
 
-    /// The size of the oldest waiting transaction, which is the least that the next unit will use.
-    pub(crate) fn next_bytes(&self) -> Option<usize> {
-        self.transactions.front().map(|first| first.size_bytes)
-    }
-
     /// True if the PREPARE TRANSACTION of `gid` is in the window.
-    pub fn prepares(&self, gid: &str) -> bool {
+    pub(crate) fn prepares(&self, gid: &str) -> bool {
         let mut waiting = self.transactions.iter();
         waiting.any(|one| one.transaction.prepares(gid))
     }
 
     /// The Kafka offset of the first record of the oldest waiting transaction.
-    pub fn first_offset(&self) -> Option<i64> {
+    pub(crate) fn first_offset(&self) -> Option<i64> {
         self.transactions
             .front()
             .map(|first| first.transaction.first_offset)
     }
 
     /// The waiting transaction at index `place`; the oldest is at 0.
-    pub fn get(&self, place: usize) -> Option<&Transaction> {
+    pub(crate) fn get(&self, place: usize) -> Option<&Transaction> {
         self.transactions.get(place).map(|one| &one.transaction)
     }
 
@@ -154,7 +149,12 @@ impl Window {
 
     /// Removes and returns the transactions of the next unit: at most `ready`, but at least one if
     /// any is waiting. `room` is the number of further units that the workers can accept.
-    pub fn take(&mut self, limits: GroupLimits, room: usize, ready: usize) -> Vec<Transaction> {
+    pub(crate) fn take(
+        &mut self,
+        limits: GroupLimits,
+        room: usize,
+        ready: usize,
+    ) -> Vec<Transaction> {
         let is_lagging = self.transactions.len() > room;
         let count_max = if is_lagging {
             limits.transactions_max.clamp(1, ready.max(1))

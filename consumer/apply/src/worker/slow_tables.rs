@@ -37,7 +37,7 @@ const STATISTICS: &str = "Also run ANALYZE on the subscriber's table, because st
 
 /// A table that is slow to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TableSlowness {
+pub struct TableSlowness {
     /// `schema.table`.
     pub table: String,
     /// The average time per change, for the table's slowest kind of statement.

@@ -62,7 +62,7 @@ pub(super) enum CountedOperation {
 
 /// Rows that a unit wrote or did not find. Changes that were merged into one count separately.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Counts {
+pub struct Counts {
     /// Rows inserted.
     pub inserts: u64,
     /// Rows updated.

@@ -57,7 +57,7 @@ pub(super) struct UnitWriter {
     commit: Commit,
     ending: Option<Ending>,
     /// The open unit's ID and the size in bytes of its piece that is being written.
-    extension: Option<(UnitId, usize)>,
+    extension: Option<UnitId>,
     uses_custom_plans: bool,
     round_trip_us: u64,
 }
@@ -136,7 +136,7 @@ impl UnitWriter {
     ) {
         self.stage = WriteStage::Writing;
         self.ending = extension.ending;
-        self.extension = Some((unit, extension.piece.size_bytes()));
+        self.extension = Some(unit);
         set_lock_timeout(self.lock_timeout.extend(age_ms), out);
         self.queue(0, extension.piece, out);
     }
@@ -230,7 +230,7 @@ impl UnitWriter {
     }
 
     fn release_extension(&mut self, sink: &mut impl Sink) {
-        if let Some((unit, size_bytes)) = self.extension.take() {
+        if let Some(unit) = self.extension.take() {
             sink.event(Event::Consumed { unit });
         }
     }

@@ -185,7 +185,6 @@ fn how_far_a_large_one_is() {
         assert_eq!(large.percent_at_least(2), Some(100), "the end is older");
     };
     check(&lane, 3, None);
-    let size_bytes = bytes as usize;
     lane.step(Event::Consumed { unit });
     check(&lane, 4, None);
     lane.parts(5..8, 8, &target);

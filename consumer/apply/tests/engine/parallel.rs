@@ -436,7 +436,6 @@ fn a_take_over_asks_for_no_session_of_the_tenure_that_ends() {
     }
     let done = pool.commits(1);
     assert!(done.contains(&"connect".to_owned()), "{done:?}");
-    let worker = WorkerId(0);
     are(
         &pool.step(Event::SessionLost),
         &["a connection to the subscriber was lost"],
@@ -448,7 +447,6 @@ fn a_lost_session_takes_the_lane_over() {
     let mut pool = Pool::new(2);
     pool.updates(&[1]);
     pool.updates(&[2]);
-    let worker = WorkerId(1);
     are(
         &pool.step(Event::SessionLost),
         &["a connection to the subscriber was lost"],

@@ -21,16 +21,6 @@ use walbraid_kafka::error::{Error, classify_call, refusal};
 
 use crate::error::Failure;
 
-/// Properties the consumer sets itself; a configuration that names one is refused.
-pub(crate) const FORCED: &[&str] = &[
-    "auto.offset.reset",
-    "enable.auto.commit",
-    "enable.auto.offset.store",
-    "enable.partition.eof",
-    "group.id",
-    "group.protocol",
-];
-
 /// The fetch size of the clients that need few records or none.
 const SMALL_FETCH_BYTES: usize = 16 * 1024;
 const FETCH_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -174,7 +164,7 @@ pub(crate) struct ReaderContext {
 
 impl ReaderContext {
     /// The context for a consumer that is past its startup, and so retries a refused login.
-    pub fn running() -> Self {
+    pub(crate) fn running() -> Self {
         Self {
             retries_login: true,
             ..Self::default()
@@ -192,7 +182,7 @@ impl ReaderContext {
     }
 
     /// What an error comes to that a call or a poll ended with.
-    pub fn failure(&self, error: KafkaError) -> Failure {
+    pub(crate) fn failure(&self, error: KafkaError) -> Failure {
         let refused = self.refusal().take();
         let error = refused.unwrap_or_else(|| classify_call(&error, None));
         match self.retries_login {

@@ -50,7 +50,7 @@ pub const ANALYZE_LOCK_TIMEOUT_MS: u32 = 1_200;
 
 /// A table that lacks statistics.
 #[derive(Debug)]
-pub(crate) struct UnanalyzedTable {
+pub struct UnanalyzedTable {
     oid: Oid,
     /// The qualified name, for SQL.
     pub name: String,

@@ -19,7 +19,6 @@ use walbraid_apply::schedule::retry_rule::Cause as Rerun;
 
 pub use self::lanes::Statistics;
 pub use self::lanes::{CrossLaneWait, LaneShare, Routed, read_shares};
-pub(crate) use self::lanes::{LaneCounts, SlowTable};
 use crate::database::fence::Ownership;
 use walbraid_reader::error::{Cause, Failure};
 

@@ -143,7 +143,7 @@ pub struct Published {
 
 /// What the publisher's catalog adds to the topic's description of a column.
 #[derive(Clone, Debug)]
-pub(crate) struct PublishedColumn {
+pub struct PublishedColumn {
     pub(super) type_sql: String,
     pub value_type: ValueType,
     /// The type's schema, unless the type is built in or a member of an extension.
@@ -303,12 +303,6 @@ impl Published {
     /// The table's name on the publisher.
     pub fn publisher_name(&self) -> &OnPublisher<TableName> {
         &self.publisher_name
-    }
-
-    /// The quoted name, for SQL on the publisher.
-    pub(crate) fn publisher_sql(&self) -> OnPublisher<String> {
-        let name = self.publisher_name.publisher_names();
-        OnPublisher::new(quote::qualified(&name.schema, &name.name))
     }
 
     /// The table's schema on one of the servers.

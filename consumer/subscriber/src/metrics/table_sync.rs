@@ -28,7 +28,7 @@ type CopyGauges = Family<CopyLabels, Gauge>;
 
 metric_set! {
     /// The gauges of the process that loads copies.
-    pub(crate) struct CopyMetrics {
+    pub struct CopyMetrics {
         state: Family<CopyStateLabels, Gauge> => "copy_state",
             "1 for the current state of a table's copy";
         rows: CopyGauges => "copy_rows", "Rows received for a table's copy";

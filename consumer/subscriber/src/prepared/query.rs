@@ -17,7 +17,7 @@ use crate::database::session::commit_time;
 struct BinaryParameter<'a>(Option<Cow<'a, [u8]>>);
 
 /// SQL and its parameters. Each builder method appends one parameter.
-pub(crate) struct StoreQuery<'a> {
+pub struct StoreQuery<'a> {
     sql: &'static str,
     parameters: Vec<(BinaryParameter<'a>, Type)>,
 }

@@ -28,7 +28,7 @@ const PIECES: i64 = 8;
 const READ_BYTES: i64 = 1 << 20;
 
 /// What the store keeps about a prepared transaction besides its records.
-pub(crate) struct PreparedHeader {
+pub struct PreparedHeader {
     pub xid: u32,
     pub prepare_lsn: Lsn,
     pub pieces: u32,

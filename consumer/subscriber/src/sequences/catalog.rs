@@ -127,7 +127,7 @@ FROM (SELECT xmin FROM pg_sequence UNION ALL SELECT xmin FROM pg_attrdef) versio
 
 /// A sequence on the subscriber.
 #[derive(Debug, PartialEq)]
-pub(crate) struct LocalSequence {
+pub struct LocalSequence {
     pub oid: Oid,
     /// Its qualified name, for messages.
     pub name: String,

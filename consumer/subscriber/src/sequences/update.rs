@@ -37,7 +37,7 @@ FROM (SELECT coalesce(pg_sequence_last_value($1::oid::regclass), nextval($1::oid
 
 /// A value that a sequence must have reached.
 #[derive(Clone, Debug)]
-pub(crate) struct SequenceUpdate {
+pub struct SequenceUpdate {
     pub sequence: Arc<LocalSequence>,
     pub value: i64,
     /// Where a sequence that lags is put.

@@ -9,7 +9,7 @@ use crate::database::catalog::Session;
 
 /// A stored chunk, without its rows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StoredChunk {
+pub struct StoredChunk {
     pub number: u64,
     pub checksum: u64,
 }

@@ -35,7 +35,7 @@ SELECT json_agg(enumlabel ORDER BY enumsortorder)::text, bool_or(oid IN (
 FROM pg_enum WHERE enumtypid = to_regtype($1) HAVING count(*) > 0";
 
 /// An enum on the subscriber.
-pub(crate) struct PresentEnum {
+pub struct PresentEnum {
     /// Its labels in order, as the catalog query spells that fact.
     pub labels: String,
     /// Whether a former label has since named another value.

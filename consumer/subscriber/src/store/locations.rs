@@ -24,7 +24,7 @@ const VALUES: &str = "(here.server, here.started_at, here.database, here.databas
 
 /// A database on a server.
 #[derive(Clone, Debug)]
-pub(crate) struct DatabaseLocation {
+pub struct DatabaseLocation {
     /// The server's own address and port.
     pub server: String,
     pub database: String,

@@ -14,7 +14,7 @@ use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::sql::quote;
 use walbraid_wire::Sql;
 
-pub(crate) use self::mark::{ClearCondition, NARROWED};
+pub(crate) use self::mark::ClearCondition;
 pub use self::mark::{Mark, REPAIR_HINT};
 pub use self::snapshot::MarkSnapshot;
 use crate::database::encoding::{escaped, legible, unescaped};
@@ -186,10 +186,5 @@ mod tests {
             let found = Vec::from_iter(words.into_iter().map(MarkCause::from_name));
             assert_eq!(found, expected, "{lead}");
         }
-    }
-
-    #[test]
-    fn the_released_constant_names_its_cause() {
-        assert_eq!(MarkCause::from_name(NARROWED), MarkCause::Narrowed);
     }
 }

@@ -139,18 +139,9 @@ pub async fn list_changed_tables(session: &Session) -> Result<HashSet<i32>, Fail
 ///
 /// It writes the marks that `walbraid.mark_at_commit` writes for a lane. The handover clears
 /// those from before the snapshot, which is right only for an UPDATE that found no row.
-pub(crate) fn finish_unit_sql(
-    encoding: &str,
-    stream: &str,
-    (id, table): (i32, &TableName),
-    snapshot: Lsn,
-    has_origin: bool,
-) -> String {
-    compose_unit_end(encoding, stream, id, table, snapshot, has_origin, false)
-}
-
-/// Like [`finish_unit_sql`]. With `is_catching_up`, it also fails once the copy has started again.
-/// An automatic copy keeps its parked rows then, but they may no longer fit the table of this name.
+///
+/// With `is_catching_up`, it also fails once the copy has started again. An automatic copy keeps
+/// its parked rows then, but they may no longer fit the table of this name.
 pub fn compose_unit_end(
     encoding: &str,
     stream: &str,

@@ -13,7 +13,7 @@ use crate::database::fence::LOCK_CLASS;
 
 /// A lane's stored position. A field is `None` if nothing has been stored for it yet.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StoredPosition {
+pub struct StoredPosition {
     /// The end LSN of the newest applied transaction.
     pub applied_lsn: Option<Lsn>,
     /// The number of the claim under which that transaction was written to the topic.
@@ -89,18 +89,6 @@ pub async fn has_pending_prepared(sql: &Client, stream: &str) -> Result<bool, Er
         SELECT FROM walbraid.prepared p JOIN walbraid.lanes l ON l.id = p.lane_id
         WHERE l.stream = $1 AND p.commit_end_lsn IS NULL";
     Ok(sql.execute(select, &[&stream]).await? > 0)
-}
-
-/// Whether no lane has stopped and each has a consumer, which holds the lane's advisory lock.
-pub(crate) async fn is_every_lane_consumed(sql: &Client, stream: &str) -> Result<bool, Error> {
-    let select = "
-        SELECT bool_and(stop_kind IS NULL AND id::oid IN (
-            SELECT objid FROM pg_locks JOIN pg_database d ON d.oid = database
-            WHERE locktype = 'advisory' AND classid = $2::int4::oid
-              AND datname = current_database())
-        ) IS TRUE
-        FROM walbraid.lanes WHERE stream = $1";
-    Ok(sql.query_one(select, &[&stream, &LOCK_CLASS]).await?.get(0))
 }
 
 /// Whether the session's role has the UPDATE privilege on `walbraid.lanes`.

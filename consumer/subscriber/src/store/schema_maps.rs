@@ -20,7 +20,7 @@ const SHARING_DETAIL: &str = "A target of \"subscriber.schemas\" belongs to one 
 
 /// A stream of the subscriber, ready or not, with its map.
 #[derive(Clone, Debug)]
-pub(crate) struct StoredSchemaMap {
+pub struct StoredSchemaMap {
     pub stream: String,
     pub map: SchemaMap,
     /// The schemas of its tables when it was announced.

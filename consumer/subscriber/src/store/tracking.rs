@@ -38,7 +38,7 @@ pub async fn list_feedback_slots(sql: &Sql) -> Result<Vec<String>, Failure> {
 
 /// The streams that leave and enter this database at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StreamTopology {
+pub struct StreamTopology {
     /// The server's time.
     pub time: SystemTime,
     /// Whether any stream leaves this database.

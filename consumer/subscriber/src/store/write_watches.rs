@@ -26,7 +26,7 @@ pub struct WatchRecord {
 }
 
 /// The foreign writes in a part of the WAL.
-pub(crate) struct ForeignWrites {
+pub struct ForeignWrites {
     pub end_lsn: PgLsn,
     /// `None` stands for a table that has been renamed or dropped since.
     pub relations: Vec<Option<Oid>>,

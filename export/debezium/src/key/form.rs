@@ -164,7 +164,7 @@ impl KeyForm {
 
 /// The result of comparing a topic's forms with a table's key.
 #[derive(Debug, Default)]
-pub(crate) struct KeyComparison {
+pub struct KeyComparison {
     /// Whether some keys need a further form.
     pub needs_form: bool,
     /// Why existing rows may have other keys than in their earlier events.

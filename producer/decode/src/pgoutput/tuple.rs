@@ -79,7 +79,7 @@ impl<'a> Tuple<'a> {
 
 /// The columns of a tuple, in order.
 #[derive(Clone, Debug)]
-pub(crate) struct Columns<'a> {
+pub struct Columns<'a> {
     cursor: MessageCursor<'a>,
 }
 

@@ -13,8 +13,8 @@ use crate::text::{check, require_paths, rust};
 const LAYERS: &[(&str, &str)] = &[
     (
         "schemas/src",
-        "avro incarnation lsn process sql < error table < row text < envelope schema_map \
-         < chain inventory < ddl table_sync",
+        "incarnation lsn process sql < avro error < table < text < row < envelope \
+         < chain schema_map < inventory < ddl table_sync",
     ),
     (
         "catalog/src",
@@ -154,6 +154,8 @@ fn imports<'s>(module: &[&'s str], source: &'s str) -> Vec<Vec<&'s str>> {
     let mut rest = tokens.as_slice();
     while !rest.is_empty() {
         rest = match rest {
+            // A macro can name another macro only at the crate root.
+            ["$", "crate", rest @ ..] => rest,
             ["crate" | "super", ":", ":", ..] => read_tree(rest, module.to_vec(), &mut found),
             _ => &rest[1..],
         };

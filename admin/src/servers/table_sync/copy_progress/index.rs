@@ -17,7 +17,7 @@ SELECT pg_blocking_pids($1), phase,
 FROM (SELECT) one LEFT JOIN pg_stat_progress_create_index ON pid = $1";
 
 /// A pending index. It is displayed as a sentence that starts with "index".
-pub(crate) struct IndexProgress {
+pub struct IndexProgress {
     pending: PendingIndex,
     /// The processes whose locks or snapshots the build waits for. A prepared transaction is 0.
     blockers: Vec<i32>,

@@ -39,7 +39,7 @@ impl fmt::Display for WaitReason {
 
 /// A wait for another lane that leaves an engine with nothing to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LaneWait {
+pub struct LaneWait {
     /// The commit LSN of the transaction that waits.
     pub commit_lsn: Lsn,
     /// The lane for which the transaction waits.

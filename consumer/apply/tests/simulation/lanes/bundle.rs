@@ -221,7 +221,6 @@ impl Bundle {
                 extension,
             } => {
                 let open = &mut epoch.jobs(worker, run)?.back_mut()?.unit.transactions[0];
-                let size_bytes = extension.piece.size_bytes();
                 open.pieces.push(extension.piece);
                 open.ending = extension.ending;
                 return Some(Event::Consumed { unit });

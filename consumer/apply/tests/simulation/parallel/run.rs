@@ -362,7 +362,6 @@ impl Run {
     }
 
     fn misfortune(&mut self) -> bool {
-        let worker = WorkerId(self.random.below(self.workers.len()));
         match self.random.below(8) {
             // The consumer's process dies.
             0 => self.restart(),

@@ -49,7 +49,7 @@ const TIMEOUT: Duration = Duration::from_millis(PIECE_MS);
 
 /// Where reading a lane starts.
 #[derive(Clone, Copy)]
-pub(crate) struct LaneStart {
+pub struct LaneStart {
     pub partition: i32,
     pub position: Position,
     pub start: Start,

@@ -24,7 +24,7 @@ pub struct ReadPosition {
 
 /// The position in one lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LanePosition {
+pub enum LanePosition {
     /// After the lane's last link that was returned.
     After(Position),
     /// No link of the lane was returned, and none that ends up to `empty_until` is expected.

@@ -36,7 +36,7 @@ pub struct Routed {
 
 /// A table that is slow to apply.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(crate) struct SlowTable {
+pub struct SlowTable {
     /// `schema.table`, of the subscriber.
     pub table: String,
     /// The average time for a change, in its slowest kind of statement.
@@ -49,7 +49,7 @@ pub(crate) struct SlowTable {
 
 /// One engine's counts about lanes.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(crate) struct LaneCounts {
+pub struct LaneCounts {
     /// Dependencies on other lanes.
     pub waits: Vec<CrossLaneWait>,
     /// The tables that selected each of the engine's lanes.

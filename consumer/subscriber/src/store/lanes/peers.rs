@@ -34,7 +34,7 @@ SELECT DISTINCT stream FROM walbraid.lanes JOIN walbraid.streams USING (stream)
 WHERE publisher_system_identifier || '/' || publisher_database = $1 AND slot = ANY ($2)";
 
 /// The positions of one incoming stream, compared with the stream that was asked for.
-pub(crate) struct PeerPositions {
+pub struct PeerPositions {
     pub stream: String,
     /// How far this node has applied it.
     pub here: Option<PgLsn>,

@@ -43,9 +43,6 @@ const UNMATCHED_HINT: &str = "On the subscriber, convert the table's values as t
 /// A log has a line for each of a clone's marks up to this number.
 const CLONE_LINES_MAX: usize = 10;
 
-/// The cause of a mark for a column that changed a value. Its subject is the column.
-pub(crate) const NARROWED: &str = "narrowed";
-
 /// One reason why a table may differ from the publisher's.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mark {
@@ -68,7 +65,7 @@ pub struct Mark {
 
 /// The state of the subscriber's catalog that clears a mark.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct ClearCondition {
+pub struct ClearCondition {
     /// An OID on the subscriber.
     pub relation: u32,
     /// Whether that relation must be, or must not be, the marked table or one of its partitions.

@@ -29,7 +29,7 @@ SELECT walbraid.node_of(NULL), coalesce(array_agg(slot_name::text), '{}'),
 FROM pg_replication_slots WHERE database = current_database()";
 
 /// This database as a node of a two-way setup.
-pub(crate) struct LocalNode {
+pub struct LocalNode {
     pub name: String,
     pub slots: Vec<String>,
     /// Whether an incoming stream exchanges reports through one of the slots.

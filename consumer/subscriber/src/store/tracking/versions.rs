@@ -20,7 +20,7 @@ pub struct RowVersions<'a> {
 }
 
 /// The writes of other nodes to a table.
-pub(crate) struct OtherWrites {
+pub struct OtherWrites {
     /// Whether a row or tombstone is newer than the copy.
     pub has_newer: bool,
     /// The keys of those, for [`exclude_keys_sql`].
@@ -110,7 +110,7 @@ impl<'a> RowVersions<'a> {
 
 /// The rows that a copy replaces.
 #[derive(Debug)]
-pub(crate) struct ReplacedRows<'a> {
+pub struct ReplacedRows<'a> {
     /// A FROM clause, whose parameters are the other fields.
     clause: String,
     stream: &'a str,
