@@ -51,6 +51,7 @@ mod verify;
 
 use std::process::ExitCode;
 
+#[allow(clippy::too_many_lines, reason = "a table of benchmarks")]
 #[tokio::main]
 async fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

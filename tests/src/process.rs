@@ -291,9 +291,11 @@ impl Process {
     fn unexpected(&self) -> Vec<String> {
         let is_expected = |line: &str| {
             // What a process says of the tables that it finds is no trouble of its own.
+            // A mark by `verify` repeats the result of a command, which the test has seen.
             line.contains(" WARN walbraid::command::run::early: ")
-                // This repeats the result of a command, which the test has seen.
-                || event("table_out_of_sync").with("verify found").matches(line)
+                || event("table_out_of_sync")
+                    .with("verify found")
+                    .matches(line)
                 || self.expected.iter().any(|pattern| pattern.matches(line))
                 || self.troubles.iter().any(|trouble| trouble.begins(line))
         };

@@ -63,6 +63,14 @@ def find_commit(root: Path, revision: str) -> str:
     return _git(root, *verify).strip()
 
 
+def find_clean_commit(root: Path) -> str | None:
+    """Returns HEAD, or None if the tree differs from it or has no Git."""
+    try:
+        return None if list_changed(root, "HEAD") else find_commit(root, "HEAD")
+    except Failure:
+        return None
+
+
 def list_changed(root: Path, base: str | None) -> list[str]:
     """Lists the files that differ from `base`, including untracked and deleted ones.
 

@@ -4,6 +4,9 @@ Each test on servers is a job with its own process, so a fixed number of them ru
 whichever executables they belong to. Tests that only compute and have no deadlines run beside them
 at low priority, where they use the idle CPU time. If the cores still idle, because the running
 tests wait for timeouts, spare jobs start.
+
+Each test has a time limit. A test can only be stopped together with its process, so the other
+unfinished tests of that process start again in a new one.
 """
 
 import json
@@ -15,20 +18,21 @@ import threading
 import time
 import zlib
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import cpu
 from .history import History, TestRecord
+from .progress import RunProgress
 
 # The folders of the crates that have no I/O and no clock.
 PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
 # The tests of these modules run in one process, because they share a Kafka Connect worker or take
 # turns with a topic.
-GROUPS = ("debezium::long::", "debezium::settings::", "demo::")
+GROUPS = ("debezium::", "demo::")
 # Each of these tests keeps two cores busy for minutes. Beside another, it misses deadlines.
 HEAVY = ("site::long::", "conflicts::administration::long::", "conflicts::copies::long::",
          "export::late_requests::long::every_kind_of_late_request_")
@@ -40,8 +44,9 @@ SLOW_JOB_S = 90
 SPARE_IDLE_CORES = 0.5
 IDLE_SAMPLE_S = 1
 LOW_PRIORITY = 10
+LIMIT_CHECK_S = 1.0
 RESULT = re.compile(r"test (\S+) (?:- should panic )?\.\.\. (ok|FAILED) <([\d.]+)s>")
-SLOW = re.compile(r"test \S+ has been running ")
+SLOW = re.compile(r"test (\S+) has been running for over (\d+) seconds")
 COUNTS = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;", re.MULTILINE)
 
 
@@ -104,6 +109,8 @@ class Outcome:
     failed_tests: list[str]
     problem: str | None
     cpu_s: float
+    # Those of `failed_tests` that reached the time limit.
+    stopped_tests: list[str] = field(default_factory=list)
 
     def list_records(self) -> dict[str, TestRecord]:
         """A problem counts against the tests without a result, or against all if none is."""
@@ -113,6 +120,71 @@ class Outcome:
         cpu_s = round(self.cpu_s, 2) if len(tests) == 1 else None
         return {self.job.executable.label(test):
                 TestRecord(test not in failed, self.seconds.get(test), cpu_s) for test in tests}
+
+
+class JobOutput:
+    """What a job's process has printed, and how long its tests have been running.
+
+    libtest does not report the start of a test, but names each one that has run for a minute.
+    """
+
+    def __init__(self, job: Job, now: float) -> None:
+        self.job = job
+        self.seconds: dict[str, float] = {}
+        self.failed_tests: list[str] = []
+        self.other_lines: list[str] = []
+        self.starts = {job.tests[0]: now} if len(job.tests) == 1 else {}
+        self.last_result = now
+
+    def add_line(self, line: str, now: float) -> bool:
+        """Returns whether the line reports a test's result or slowness."""
+        if result := RESULT.search(line):
+            self.seconds[result[1]] = float(result[3])
+            if result[2] != "ok":
+                self.failed_tests.append(result[1])
+            self.starts.pop(result[1], None)
+            self.last_result = now
+        elif slow := SLOW.search(line):
+            self.starts.setdefault(slow[1], now - int(slow[2]))
+        else:
+            self.other_lines.append(line)
+            return False
+        return True
+
+    def list_unfinished(self) -> list[str]:
+        return [test for test in self.job.tests if test not in self.seconds]
+
+    def find_overdue(self, now: float, limit_s: float) -> list[str] | None:
+        """Returns the tests to blame if the process must be stopped, and otherwise None.
+
+        If the process hangs outside of any test, they are all that have no result.
+        """
+        if overdue := [test for test, start in self.starts.items() if now - start >= limit_s]:
+            return overdue
+        if not self.starts and now - self.last_result >= limit_s:
+            return self.list_unfinished()
+        return None
+
+    def judge_exit(self, status: int, cpu_s: float) -> Outcome:
+        """Returns the outcome of a process that has ended by itself."""
+        counts = COUNTS.findall("".join(self.other_lines))
+        passed, failed, ignored = map(int, counts[-1] if counts else (0, 0, 0))
+        problem = None
+        if ignored:
+            problem = f"{self.job.label} ignored {ignored} tests"
+        elif passed + failed != len(self.job.tests) or (status != 0 and failed == 0):
+            problem = f"{self.job.label} ended with status {status}"
+        return Outcome(self.job, passed, failed, self.seconds, self.failed_tests, problem, cpu_s)
+
+    def judge_stop(self, overdue: list[str], cpu_s: float) -> Outcome:
+        """Returns the outcome of the finished and the overdue tests of a stopped process."""
+        stopped = [test for test in overdue if test not in self.seconds]
+        job = Job(self.job.executable, [*self.seconds, *stopped])
+        problem = None if overdue else f"{job.label} did not exit after its last test"
+        passed = len(self.seconds) - len(self.failed_tests)
+        failed_tests = self.failed_tests + stopped
+        return Outcome(job, passed, len(failed_tests), self.seconds, failed_tests, problem, cpu_s,
+                       stopped_tests=stopped)
 
 
 def find_layer(root: Path, crate: Path, target: str, kind: str) -> str:
@@ -168,6 +240,20 @@ def order_jobs(jobs: list[Job], history: History, rank_by_edits: Callable[[Execu
     return sorted(jobs, key=position)
 
 
+def take_over(jobs: list[Job], passed: Mapping[str, float]) -> tuple[list[Job], list[Outcome]]:
+    """Returns the jobs that are left, and the outcomes of the tests whose labels `passed` has."""
+    left, outcomes = [], []
+    for job in jobs:
+        label = job.executable.label
+        seconds = {test: passed[label(test)] for test in job.tests if label(test) in passed}
+        if seconds:
+            finished = Job(job.executable, list(seconds))
+            outcomes.append(Outcome(finished, len(seconds), 0, seconds, [], None, 0))
+        if others := [test for test in job.tests if test not in seconds]:
+            left.append(Job(job.executable, others))
+    return left, outcomes
+
+
 def take_job(queue: deque[Job], running: Iterable[Job]) -> Job:
     """Removes the next job. While a heavy one runs, the other heavy ones come last."""
     has_heavy = any(job.is_heavy for job in running)
@@ -177,17 +263,18 @@ def take_job(queue: deque[Job], running: Iterable[Job]) -> Job:
 
 
 class Runner:
-    """Runs jobs in the environment that `prepare` returns, and kills one after `limit_s`.
+    """Runs jobs in the environment that `prepare` returns, and stops a test after `limit_s`.
 
-    The results are saved in `history`, also if the run is interrupted.
+    The results are saved in `history` and `progress`, also if the run is interrupted.
     """
 
     def __init__(self, prepare: Callable[[], dict[str, str]], limit_s: float | None,
-                 history: History) -> None:
+                 history: History, progress: RunProgress) -> None:
         self.prepare = prepare
         self.limit_s = limit_s
         self.lock = threading.Lock()  # guards standard output, the queues and the fields below
         self.history = history
+        self.progress = progress
         self.running: dict[int, Job] = {}
         self.stopped = False
         self.sampling = threading.Lock()  # one idle sample admits one spare job
@@ -229,50 +316,60 @@ class Runner:
                 job = take_job(queue, self.running.values())
                 process = _start(job, environment)
                 self.running[process.pid] = job
-            outcomes.append(self._follow(job, process))
+            outcome = self._follow(job, process)
+            outcomes.append(outcome)
+            if others := [test for test in job.tests if test not in outcome.job.tests]:
+                with self.lock:
+                    queue.appendleft(Job(job.executable, others))
         return outcomes
+
+    def _enforce_limit(self, output: JobOutput, pid: int,
+                       has_ended: threading.Event) -> list[str] | None:
+        """Returns the overdue tests if it has killed the process."""
+        while self.limit_s and not has_ended.wait(LIMIT_CHECK_S):
+            with self.lock:
+                overdue = output.find_overdue(time.monotonic(), self.limit_s)
+            if overdue is not None:
+                _kill(pid)
+                return overdue
+        return None
 
     def _follow(self, job: Job, process: "subprocess.Popen[str]") -> Outcome:
         """Prints each test's result at once, and the other output of a failed job at its end."""
-        name = job.executable.name
-        timer = threading.Timer(self.limit_s or 0, _kill, [process.pid])
-        if self.limit_s:
-            timer.start()
-        rest, seconds, failed_tests = [], {}, []
-        for line in process.stdout or ():
-            if result := RESULT.search(line):
-                seconds[result[1]] = float(result[3])
-                if result[2] != "ok":
-                    failed_tests.append(result[1])
-            if result or SLOW.match(line):
-                with self.lock:
-                    print(f"{name}: {line}", end="", flush=True)
-            else:
-                rest.append(line)
-        timed_out = timer.finished.is_set()
-        timer.cancel()
+        output = JobOutput(job, time.monotonic())
+        has_ended = threading.Event()
+        with ThreadPoolExecutor(1) as pool, process.stdout or nullcontext(()) as lines:
+            watch = pool.submit(self._enforce_limit, output, process.pid, has_ended)
+            try:
+                for line in lines:
+                    with self.lock:
+                        if output.add_line(line, time.monotonic()):
+                            print(f"{job.executable.name}: {line}", end="", flush=True)
+            finally:
+                has_ended.set()
         _, wait_status, usage = os.wait4(process.pid, 0)
-        status = process.returncode = os.waitstatus_to_exitcode(wait_status)
-        text = "".join(rest)
-        counts = COUNTS.findall(text)
-        passed, failed, ignored = map(int, counts[-1] if counts else (0, 0, 0))
-        label = f"{name} {job.tests[0]}" if len(job.tests) == 1 else name
-        problem = None
-        if self.limit_s and timed_out:
-            problem = f"{label} was stopped after {self.limit_s / 60:.0f} minutes"
-        elif ignored:
-            problem = f"{label} ignored {ignored} tests"
-        elif passed + failed != len(job.tests) or (status != 0 and failed == 0):
-            problem = f"{label} ended with status {status}"
+        process.returncode = os.waitstatus_to_exitcode(wait_status)
         cpu_s = usage.ru_utime + usage.ru_stime
-        outcome = Outcome(job, passed, failed, seconds, failed_tests, problem, cpu_s)
+        overdue = watch.result()
+        if overdue is None:
+            outcome = output.judge_exit(process.returncode, cpu_s)
+        else:
+            outcome = output.judge_stop(overdue, cpu_s)
         with self.lock:
             del self.running[process.pid]
             if not self.stopped:
-                self.history.tests |= outcome.list_records()
-            if failed or problem:
-                print(f"\n== {job.executable.layer}: {label}\n{text.strip()}\n", flush=True)
+                self._record(outcome, "".join(output.other_lines))
         return outcome
+
+    def _record(self, outcome: Outcome, text: str) -> None:
+        records = outcome.list_records()
+        self.history.tests |= records
+        self.progress.add(records)
+        executable = outcome.job.executable
+        for test in outcome.stopped_tests:
+            print(f"{executable.name}: test {test} ... STOPPED after {self.limit_s} s", flush=True)
+        if outcome.failed or outcome.problem:
+            print(f"\n== {executable.layer}: {outcome.job.label}\n{text.strip()}\n", flush=True)
 
 
 def _start(job: Job, environment: dict[str, str]) -> "subprocess.Popen[str]":

@@ -1,7 +1,6 @@
 //! Large batches, and the settings that matter if Kafka is far away.
 
 mod long {
-    use std::path::PathBuf;
     use std::time::Duration;
 
     use walbraid_tests::bed::Bed;
@@ -11,7 +10,6 @@ mod long {
     use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LOG};
     use walbraid_tests::wait::{PATIENCE, until};
-    use walbraid_tests::workspace::walbraid;
 
     /// About 9 MB, which lz4 cannot compress.
     const INSERT_NOISE: &str = "
@@ -34,25 +32,18 @@ mod long {
         largest
     }
 
-    /// `WALBRAID_TEST_RELEASE` names the binary of a release, which then sets the stream up and
-    /// consumes it. Otherwise the current build does.
     #[tokio::test]
     async fn large_batches_are_read_and_shrink_with_the_limit_of_the_topic() {
-        let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
-        let binary = release.as_deref().unwrap_or(walbraid());
         // Only a stack with its own broker has that broker's files.
         let bed = Bed::on(Stack::exclusive().await)
             .await
-            .unwatched("another release may set the stream up");
+            .unwatched("the consumer starts after the last write");
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut pipeline = bed.not_set_up(bed.config().set("kafka", "linger.ms", 500));
-        let mut setup = Process::start_binary(binary, &pipeline.config, &["setup"]);
+        let mut setup = Process::start(&pipeline.config, &["setup"]);
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0);
-        if release.is_some() {
-            bed.topic.configure("max.message.bytes", "4194304").await;
-        }
         pipeline.start_producer();
         pipeline.producer().expect(&[CARRYING]);
         let publisher = bed.publisher().await;
@@ -75,11 +66,7 @@ mod long {
         .await;
         pipeline.producer().recovers(CARRYING, 1..=1).await;
 
-        pipeline.consumer = Some(Process::start_binary(
-            binary,
-            &pipeline.config,
-            &["consume"],
-        ));
+        pipeline.start_consumer();
         let subscriber = bed.subscriber().await;
         let expected = publisher.value(DIGEST).await;
         until("all rows have arrived", PATIENCE, async || {

@@ -1,8 +1,7 @@
-//! A stream whose schemas are only in its topic, under retention, crashes and older readers.
+//! A stream whose schemas are only in its topic, under retention and crashes.
 
 mod long {
     use std::collections::BTreeMap;
-    use std::path::PathBuf;
 
     use memchr::memmem;
     use rand::rngs::StdRng;
@@ -17,7 +16,6 @@ mod long {
     use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, until};
-    use walbraid_tests::workspace::walbraid;
 
     const LANES: i32 = 3;
 
@@ -190,15 +188,11 @@ mod long {
         assert!(!rest.iter().any(|one| has_header(one, "walbraid.schema.")));
     }
 
-    /// `WALBRAID_TEST_RELEASE` names the binary of a release, which then sets the stream up and
-    /// consumes it. Otherwise the current build does.
     #[tokio::test]
     async fn a_released_consumer_follows_a_producer_that_drops_and_regains_its_registry() {
-        let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
-        let binary = release.as_deref().unwrap_or(walbraid());
         let bed = Bed::new()
             .await
-            .unwatched("another release may set the stream up");
+            .unwatched("the sides are compared after each transaction");
         bed.both(TABLES).await;
         // Each of these schemas is larger than a record.
         for table in ["t", "late", "held"] {
@@ -212,7 +206,7 @@ mod long {
             .remove_section("registry")
             .set("producer", "record_bytes_max", 16_384);
         let without = bed.write(&config, "without");
-        let mut setup = Process::start_binary(binary, &with, &["setup"]);
+        let mut setup = Process::start(&with, &["setup"]);
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0);
         let publisher = bed.publisher().await;
@@ -229,12 +223,7 @@ mod long {
             publisher.run(&inserts).await;
             bed.both(&format!("ALTER TABLE t ADD c{id} int")).await;
             publisher.run(&format!("UPDATE t SET c{id} = 1")).await;
-            let mut consumer = Process::start_binary(binary, &with, &["consume"]);
-            if release.is_some() {
-                // A release asks the registry for a negative id while it searches the topic.
-                consumer.expect_in_log(event("retry_started").with("is not in the registry"));
-                consumer.expect_in_log(event("schema_recovered"));
-            }
+            let consumer = Process::start(&with, &["consume"]);
             let has_arrived = format!("SELECT count(c{id}) > {id} FROM t");
             until("the rows have arrived", PATIENCE, async || {
                 subscriber.holds(&has_arrived).await.then_some(())

@@ -2,14 +2,16 @@
 //!
 //! PostgreSQL's own programs make the copies and judge them.
 
+mod subscriber_upgrade;
+
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::session::{Session, with_database};
 use walbraid_tests::stack::Stack;
 use walbraid_tests::workspace::root;
 
+use crate::ddl::commands::{as_role, assert_has};
 use crate::ddl::replicating;
-use crate::ddl_commands::{as_role, assert_has};
 
 const APPLICATION: &str = include_str!("backups/application.sql");
 

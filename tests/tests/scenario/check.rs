@@ -1,5 +1,8 @@
 //! `check` passes only what it has seen or tried, and its report stays short.
 
+mod kafka_list;
+pub(crate) mod table_checks;
+
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::front::Front;
 

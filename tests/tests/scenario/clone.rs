@@ -1,5 +1,8 @@
 //! The commands before and after a clone joins its stream.
 
+mod inheritance;
+mod random;
+
 mod long {
     use std::path::Path;
 
@@ -11,8 +14,8 @@ mod long {
     use walbraid_tests::process::run;
     use walbraid_tests::session::Session;
 
+    use crate::ddl::commands::assert_has;
     use crate::ddl::replicating;
-    use crate::ddl_commands::assert_has;
 
     const TABLES: &str = "
         CREATE TABLE events (n int); ALTER TABLE events REPLICA IDENTITY FULL;

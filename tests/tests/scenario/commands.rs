@@ -1,5 +1,12 @@
 //! The commands that people script against: their output and exit codes.
 
+mod advice;
+mod refused_input;
+mod reports;
+mod scripts;
+mod split;
+mod wait;
+
 use serde_json::Value;
 use tokio::net::TcpListener;
 use walbraid_tests::bed::Bed;

@@ -1,5 +1,11 @@
 //! `cutover` says "safe" only for what it has checked.
 
+mod database;
+mod one_tenant;
+mod rows;
+mod switch_commands;
+mod unfinished_switch;
+
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::process::{Process, run};
 

@@ -1,12 +1,15 @@
 //! `ddl.mode = "replicate"`: a migration of the publisher alone reaches the subscriber.
 
 mod access;
+pub(crate) mod capture;
 mod cascade;
+pub(crate) mod commands;
 mod copies;
 mod index_builds;
 mod lost_schemas;
 mod mappings;
 mod mentions;
+mod pending;
 mod publications;
 pub(crate) mod random;
 mod renames;

@@ -1,5 +1,10 @@
 //! The log as a stranger reads it.
 
+mod compression;
+mod foreign_records;
+mod schemas;
+mod tail;
+
 use std::io::Write;
 use std::process::{Command, Stdio};
 

@@ -41,7 +41,8 @@ struct MappedStream {
 impl SharedSubscriber {
     /// Runs `decoys`. Schema `public` and the schemas that they create must then stay as they are.
     async fn new(decoys: &str) -> Self {
-        let bed = crate::create_schema::long::bed(&Client::find("pg_dump").await).await;
+        let bed =
+            crate::schema_diff::create_schema::long::bed(&Client::find("pg_dump").await).await;
         Self::in_bed(bed, decoys).await
     }
 

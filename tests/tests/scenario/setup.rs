@@ -1,5 +1,8 @@
 //! What setup makes of a place that is not as it should be.
 
+mod fan_out;
+mod migrations;
+
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::run;
 use walbraid_tests::session::{Session, with_database};

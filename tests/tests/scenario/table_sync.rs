@@ -1,9 +1,16 @@
 //! The subscriber's side of table copies: parking, loading, staging and the handover.
 
 mod busy;
+mod commands;
+mod copier;
+mod copy;
+mod first_copy;
+mod invalid_text;
 mod long;
 mod other_writers;
+mod own_rows;
 mod refusals;
+mod shared_tables;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;

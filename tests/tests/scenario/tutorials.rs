@@ -23,7 +23,7 @@ use walbraid_tests::managed::Provider;
 
 use self::bystanders::Bystanders;
 use self::reader::TutorialReader;
-use crate::ddl_commands::assert_has;
+use crate::ddl::commands::assert_has;
 use crate::export::reader::FoldingReader;
 
 const WORK: &str = "

@@ -1,6 +1,7 @@
 //! `verify` finds and repairs differences, raises no false alarms, and never blocks the stream.
 
 mod conversions;
+mod scrub;
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};

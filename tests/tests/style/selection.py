@@ -1,5 +1,8 @@
-"""Tests of how `bin/test` selects and orders tests. `selection.rs` runs them."""
+"""Tests of how `bin/test` selects, orders, stops and takes over tests, run by `selection.rs`."""
 
+import contextlib
+import io
+import os
 import re
 import subprocess
 import sys
@@ -8,71 +11,68 @@ import tomllib
 import unittest
 from collections import deque
 from pathlib import Path
+from unittest import mock
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tests"))
 
 from stack import affected, runner, suites, targets  # noqa: E402
-from stack.history import History, TestRecord, list_changed  # noqa: E402
+from stack.history import History, TestRecord, find_clean_commit, list_changed  # noqa: E402
+from stack.progress import RunProgress, describe_run  # noqa: E402
 from stack.report import Failure  # noqa: E402
 from stack.suites import Suite  # noqa: E402
 
 SCENARIOS = "tests/tests/scenario/"
-NAMES = ("cutover debezium export export/again export/keys export/whole promotion tutorials "
-         "tutorials/reversal verify")
+NAMES = ("clone cutover cutover/rows debezium export export/again export/keys log marks promote "
+         "table_sync tutorials tutorials/reversal verify")
 FILES = {f"{SCENARIOS}{name}.rs" for name in NAMES.split()}
 EXECUTABLE = runner.Executable("scenario", "scenario", Path(), Path(), False,
                                ROOT / SCENARIOS / "main.rs")
 
 
 class Table(unittest.TestCase):
-    def test_every_path_exists(self) -> None:
-        paths = {*affected.TABLE, *(path for paths in affected.TABLE.values() for path in paths)}
+    def test_every_test_module_and_file_of_the_tables_exists(self) -> None:
+        modules = " ".join([*affected.NAMES.values(), *affected.FILES.values()]).split()
+        paths = {*affected.FILES, *map(affected.locate, modules)}
         missing = [path for path in sorted(paths)
-                   if not (ROOT / path).exists() and not (ROOT / f"{path}.rs").exists()]
+                   if not any(ROOT.glob(path)) and not any(ROOT.glob(f"{path}.rs"))]
         self.assertEqual(missing, [])
 
     def test_edits_select_their_tests(self) -> None:
-        for changed, expected in [
-            ("", ""),
-            ("README.md docs/guides/export.md", ""),
-            ("docs/start/events.md", "export tutorials"),
-            ("admin/src/command/cutover.rs", "cutover tutorials tutorials/reversal"),
-            ("admin/src/command/cutover/reverse/new.rs", "cutover tutorials tutorials/reversal"),
-            ("admin/src/command/cutover/obstacle.rs", "cutover promotion"),
-            ("export/src/lib.rs", "export export/again"),
-            ("export/src/encoders/hidden_columns.rs admin/src/command/verify.rs",
-             "export export/keys verify"),
-            ("export/debezium/src/parse/array.rs", "debezium"),
-            ("export/debezium/src/tests/random.rs", ""),
-            (f"{SCENARIOS}export/keys.rs", "export/keys"),
-            (f"{SCENARIOS}tutorials.rs", "tutorials tutorials/reversal"),
-            (f"{SCENARIOS}tutorials/application.sql", "tutorials tutorials/reversal"),
-            (f"{SCENARIOS}main.rs", ""),
-            ("admin/tests/archives/new.dump", ""),
+        for changed, expected, adds_quick_suite in [
+            ("", "", False),
+            # A feature's name, as whole words and at any depth
+            ("new/src/any/clone/deep.rs", "clone", False),
+            ("new/src/any/pending_clone.rs new/src/any/marks_query.sql", "clone marks", False),
+            ("export/src/any/state.rs", "export export/again export/keys", False),
+            ("export/debezium/src/parse/array.rs", "debezium export export/again export/keys",
+             False),
+            ("new/src/any/backlog.rs new/src/any/login.rs", "", True),
+            # The table of names
+            ("new/src/any/cutover.rs",
+             "cutover cutover/rows promote tutorials tutorials/reversal", False),
+            ("new/src/any/hold.rs", "verify", False),
+            # Shared code
+            ("schemas/src/any/marks.rs", "marks", True),
+            ("new/src/marks.rs", "marks", True),
+            # Other files
+            ("README.md docs/guides/export.md", "", False),
+            ("docs/start/events.md", "export tutorials", False),
+            ("Cargo.lock", "", True),
+            ("tests/src/log.rs", "", True),
+            # Tests
+            (f"{SCENARIOS}export/keys.rs", "export/keys", False),
+            (f"{SCENARIOS}tutorials.rs", "tutorials tutorials/reversal", False),
+            (f"{SCENARIOS}tutorials/application.sql", "tutorials tutorials/reversal", False),
+            (f"{SCENARIOS}main.rs", "", False),
+            (f"{SCENARIOS}case.rs", "", True),
+            ("admin/tests/archives/new.dump", "", False),
         ]:
             with self.subTest(changed):
+                selection = affected.select(changed.split(), FILES)
                 files = {f"{SCENARIOS}{name}.rs" for name in expected.split()}
-                self.assertEqual(affected.select(changed.split(), FILES), files)
-                self.assertEqual(affected.list_unmapped(changed.split(), FILES), [])
-
-    def test_a_file_without_an_entry_selects_only_the_quick_suite(self) -> None:
-        paths = ["admin/src/command/cutover_new.rs", "Cargo.lock", "tests/src/bed.rs",
-                 f"{SCENARIOS}case.rs"]
-        self.assertEqual(affected.list_unmapped([*paths, "README.md"], FILES), paths)
-        self.assertEqual(affected.select(paths, FILES), set())
-
-    def test_every_source_folder_has_an_entry(self) -> None:
-        manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
-        crates = set(manifest["workspace"]["members"]) - {"tests"}
-        folders = {str(file.parent.relative_to(ROOT))
-                   for crate in crates for file in (ROOT / crate).glob("src/*/*")}
-        # A folder that only groups modules needs an entry for each of them instead.
-        groups = {folder for folder in folders if affected.TABLE.get(f"{folder}.rs") == ()}
-        folders -= groups
-        folders |= {f"{group}/{file.stem}" for group in groups for file in (ROOT / group).iterdir()}
-        self.assertLessEqual({"catalog/src/plan", "admin/src/command/setup"}, folders)
-        self.assertEqual(folders - set(affected.TABLE), set(), "see tests/stack/affected.py")
+                self.assertEqual(selection.test_files, files)
+                self.assertEqual(selection.quick_for, changed.split() if adds_quick_suite else [])
 
     def test_each_soak_test_repeats_a_test_of_the_full_suite(self) -> None:
         sources = "".join(file.read_text() for file in ROOT.glob("*/tests/**/*.rs"))
@@ -88,7 +88,7 @@ class Table(unittest.TestCase):
 
     def test_a_test_belongs_to_the_file_that_defines_it(self) -> None:
         for test, file in [("export::long::a", "export.rs"), ("export::keys::a", "export/keys.rs"),
-                           ("members::long::a", "members/long.rs"), ("a", "main.rs")]:
+                           ("sequences::long::a", "sequences/long.rs"), ("a", "main.rs")]:
             self.assertEqual(EXECUTABLE.find_file(test), ROOT / SCENARIOS / file)
 
 
@@ -150,16 +150,18 @@ class Suites(unittest.TestCase):
             self.assertFalse((ROOT / crate / "benches").exists())
 
 
-class Order(unittest.TestCase):
+class InFolder(unittest.TestCase):
     def setUp(self) -> None:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
 
+
+class Order(InFolder):
     def test_failed_new_edited_and_affected_tests_start_in_this_order(self) -> None:
-        expected = ["promotion", "debezium", "export", "verify", "cutover"]
+        expected = ["promote", "debezium", "export", "verify", "cutover"]
         history = History(self.folder / "history.json")
-        history.tests = {EXECUTABLE.label(test): TestRecord(test != "promotion", 1, 1)
+        history.tests = {EXECUTABLE.label(test): TestRecord(test != "promote", 1, 1)
                          for test in expected if test != "debezium"}
         history.save()
         changed = [f"{SCENARIOS}export.rs", "admin/src/command/verify.rs", "Cargo.lock"]
@@ -204,15 +206,138 @@ class Order(unittest.TestCase):
                            cwd=self.folder, check=True, capture_output=True)
 
         git("init")
+        self.assertIsNone(find_clean_commit(self.folder))
         for name in ("first", "second", "third"):
             (self.folder / name).write_text(name)
             git("add", name)
             git("commit", "-m", name)
         self.assertEqual(list_changed(self.folder, None), ["third"])
+        self.assertRegex(find_clean_commit(self.folder) or "", "^[0-9a-f]{40,}$")
+        (self.folder / "untracked").touch()
+        self.assertIsNone(find_clean_commit(self.folder))
+        (self.folder / "untracked").unlink()
         (self.folder / "first").rename(self.folder / "new name")
         self.assertEqual(list_changed(self.folder, None), ["first", "new name"])
         self.assertEqual(list_changed(self.folder, "HEAD~"), ["first", "new name", "third"])
         self.assertRaises(Failure, list_changed, self.folder, "unknown")
+
+
+class Continuation(InFolder):
+    def interrupt_run(self) -> Path:
+        path = self.folder / "progress.json"
+        RunProgress(path, describe_run("first", ["1/1"], {})).add(
+            {"passed": TestRecord(True, 2, 1), "failed": TestRecord(False, 3, 1)})
+        return path
+
+    def test_only_the_same_run_takes_over_and_only_the_tests_that_passed(self) -> None:
+        path = self.interrupt_run()
+        for run, is_same in [
+            (describe_run("first", ["1/1"], {}), True),
+            (describe_run("first", ["1/1"], {"WALBRAID_TEST_JOBS": "9", "TERM": "dumb"}), True),
+            (describe_run("second", ["1/1"], {}), False),
+            (describe_run("first", ["2/3"], {}), False),
+            (describe_run("first", ["1/1"], {"WALBRAID_SEED": "7"}), False),
+            (None, False),
+        ]:
+            with self.subTest(run):
+                earlier = RunProgress(path, run).earlier
+                self.assertEqual(earlier.passed, {"passed": 2} if is_same else {})
+                self.assertEqual(earlier.failed, ["failed"] if is_same else [])
+
+    def test_results_add_up_until_the_run_ends(self) -> None:
+        same = describe_run("first", ["1/1"], {})
+        for run, has_ended, expected in [
+            (same, False, ["passed", "later"]),
+            (same, True, []),
+            (describe_run("second", ["1/1"], {}), False, []),
+            (None, True, ["passed"]),
+        ]:
+            with self.subTest(run=run, has_ended=has_ended):
+                progress = RunProgress(self.interrupt_run(), run)
+                progress.add({"later": TestRecord(True, 1, 1)})
+                if has_ended:
+                    progress.finish()
+                self.assertEqual(list(RunProgress(progress.path, same).earlier.passed), expected)
+                progress.path.unlink(missing_ok=True)
+
+    def test_a_damaged_file_starts_afresh(self) -> None:
+        for text in ("", "{", "[]", '{"run": "first", "unknown": 1}'):
+            (self.folder / "progress.json").write_text(text)
+            self.assertEqual(RunProgress(self.folder / "progress.json", "first").earlier.passed, {})
+
+    def test_each_test_is_either_taken_over_or_left(self) -> None:
+        jobs = [runner.Job(EXECUTABLE, ["a"]), runner.Job(EXECUTABLE, ["b", "c"])]
+        for passed, expected_left, expected_count in [
+            ("", [["a"], ["b", "c"]], 0),
+            ("a c", [["b"]], 2),
+            ("a b c unselected", [], 3),
+        ]:
+            with self.subTest(passed):
+                labels = {EXECUTABLE.label(test): 1.0 for test in passed.split()}
+                left, outcomes = runner.take_over(jobs, labels)
+                self.assertEqual([job.tests for job in left], expected_left)
+                self.assertEqual(sum(one.passed for one in outcomes), expected_count)
+
+
+# Stands for libtest with one thread. The test `hangs` never ends.
+FAKE_LIBTEST = """#!/bin/sh
+shift 4
+for test; do
+    if [ "$test" = hangs ]; then
+        echo "test hangs has been running for over 60 seconds"
+        exec sleep 600
+    fi
+    echo "test $test ... ok <0.001s>"
+done
+echo "test result: ok. $# passed; 0 failed; 0 ignored;"
+"""
+
+
+class TimeLimit(InFolder):
+    def test_each_test_has_the_whole_limit_from_its_own_start(self) -> None:
+        slow_a, slow_b = (f"test {test} has been running for over 60 seconds" for test in "ab")
+        end_a, end_b = (f"test {test} ... ok <1.000s>" for test in "ab")
+        for tests, lines, now, expected in [
+            ("a", {}, 599, None),
+            ("a", {}, 600, ["a"]),
+            ("ab", {60: slow_a, 500: end_b}, 600, ["a"]),
+            ("ab", {60: slow_a, 61: slow_b}, 601, ["a", "b"]),
+            ("abc", {60: slow_a, 560: slow_b}, 600, ["a"]),
+            ("ab", {60: slow_a, 500: end_a, 560: slow_b}, 1099, None),
+            ("ab", {60: slow_a, 500: end_a, 560: slow_b}, 1100, ["b"]),
+            ("ab", {60: f"a child's output{slow_a}"}, 600, ["a"]),
+            # The process hangs before its first test, or after its last.
+            ("ab", {}, 600, ["a", "b"]),
+            ("ab", {1: end_a, 2: end_b}, 602, []),
+        ]:
+            with self.subTest(tests=tests, lines=lines, now=now):
+                output = runner.JobOutput(runner.Job(EXECUTABLE, list(tests)), 0)
+                for second, line in lines.items():
+                    output.add_line(line, second)
+                self.assertEqual(output.find_overdue(now, 600), expected)
+
+    def test_a_process_that_does_not_exit_is_a_failure(self) -> None:
+        output = runner.JobOutput(runner.Job(EXECUTABLE, ["a"]), 0)
+        output.add_line("test a ... ok <1.000s>", 1)
+        records = output.judge_stop([], 0).list_records()
+        self.assertFalse(records[EXECUTABLE.label("a")].passed)
+
+    def test_a_stopped_test_is_named_and_the_others_of_its_process_still_run(self) -> None:
+        script = self.folder / "libtest"
+        script.write_text(FAKE_LIBTEST)
+        script.chmod(0o755)
+        executable = runner.Executable("fake", "unit", script, self.folder, False, script)
+        progress = RunProgress(self.folder / "progress.json", "run")
+        history = History(self.folder / "history.json")
+        printed = io.StringIO()
+        with mock.patch.object(runner, "LIMIT_CHECK_S", 0.05), contextlib.redirect_stdout(printed):
+            outcomes = runner.Runner(os.environ.copy, 60, history, progress).run(
+                [runner.Job(executable, ["before", "hangs", "after"])], concurrency=1)
+        self.assertEqual([(one.passed, one.failed) for one in outcomes], [(1, 1), (1, 0)])
+        self.assertIn("fake: test hangs ... STOPPED after 60 s", printed.getvalue())
+        saved = RunProgress(progress.path, "run").earlier
+        self.assertEqual(list(saved.passed), ["fake: before", "fake: after"])
+        self.assertEqual(saved.failed, ["fake: hangs"])
 
 
 if __name__ == "__main__":

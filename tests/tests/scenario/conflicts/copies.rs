@@ -7,6 +7,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -25,7 +26,7 @@ mod long {
 
     fn with_lanes(config: &mut Config) {
         config
-            .set("kafka", "partitions", 4)
+            .set("kafka", "partitions", soak::count(2, 4))
             .text("lanes", "order", "dependency")
             .text("lanes", "key", "id");
     }
@@ -305,7 +306,7 @@ mod long {
         for (from, to) in [(A, C), (B, C), (C, A), (C, B)] {
             mesh.start(from, to);
         }
-        // The copy first waits for all 24 lanes.
+        // The copy first waits for the lanes of all six streams.
         until("the copy is staged", 3 * PATIENCE, async || {
             c.holds(IS_STAGED).await.then_some(())
         })

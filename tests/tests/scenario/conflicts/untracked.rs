@@ -180,7 +180,7 @@ mod long {
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let node = bed.subscriber().await;
         node.run("ALTER TABLE t OWNER TO admin").await;
-        let url = crate::ddl_commands::as_role(&bed.subscriber_url, "admin");
+        let url = crate::ddl::commands::as_role(&bed.subscriber_url, "admin");
         let mut config = bed.config();
         config
             .text("publisher", "origin", "none")

@@ -75,8 +75,8 @@ mod long {
     use walbraid_tests::log::event;
 
     use super::*;
-    use crate::capture::drift::wait_for_drift;
     use crate::ddl::SUBSCRIBER_SHAPE;
+    use crate::ddl::capture::drift::wait_for_drift;
 
     /// Creates a table with the rows 1 and 2.
     fn create_table(name: &str) -> String {
@@ -335,7 +335,7 @@ mod long {
         );
         subscriber.run(&prepare).await;
         let mut config = granting(&bed);
-        let url = crate::ddl_commands::as_role(&bed.subscriber_url, role);
+        let url = crate::ddl::commands::as_role(&bed.subscriber_url, role);
         config.text("subscriber", "url", &url);
         let mut pipeline = bed.pipeline_with(&config).await;
         let script = "INSERT INTO t VALUES (1); REVOKE INSERT ON v FROM PUBLIC

@@ -6,8 +6,8 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::oracle::differences;
 
+    use crate::ddl::commands::as_role;
     use crate::ddl::{migrate, replicating, reports};
-    use crate::ddl_commands::as_role;
 
     const MIGRATION: &str = include_str!("cascade.sql");
 

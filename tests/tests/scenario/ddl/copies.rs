@@ -9,8 +9,8 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::wait::{PATIENCE, until};
 
-    use crate::create_schema::long::{bed, create};
     use crate::ddl::{assert_same, migrate, replicating};
+    use crate::schema_diff::create_schema::long::{bed, create};
 
     const SCHEMA: &str = "
         CREATE TABLE parents (id int PRIMARY KEY, a int);

@@ -10,7 +10,7 @@ use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use super::{assert_same, migrate, replicating, reports};
-use crate::ddl_commands::assert_has;
+use crate::ddl::commands::assert_has;
 
 const WAIT_TIMED_OUT: i32 = 3;
 
@@ -197,7 +197,7 @@ mod long {
         );
         subscriber.run(&grant).await;
         let mut config = replicating(&bed);
-        let url = crate::ddl_commands::as_role(&bed.subscriber_url, role);
+        let url = crate::ddl::commands::as_role(&bed.subscriber_url, role);
         config.text("subscriber", "url", &url);
         let mut stream = IndexedStream::start_with(bed, &config).await;
         let consumer = stream.pipeline.consumer();

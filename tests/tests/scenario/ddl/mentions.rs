@@ -4,9 +4,9 @@ mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::log::event;
 
-    use crate::capture::drift::wait_for_drift;
+    use crate::ddl::capture::drift::wait_for_drift;
+    use crate::ddl::commands::assert_has;
     use crate::ddl::{SUBSCRIBER_SHAPE, assert_same, migrate, replicating, reports};
-    use crate::ddl_commands::assert_has;
 
     const HELPERS: &str = r#"
         CREATE SCHEMA lib; CREATE SCHEMA other; CREATE TYPE lib.span AS RANGE (subtype = int);

@@ -16,7 +16,7 @@ pub(crate) mod long {
     use walbraid_tests::wait::moment;
 
     use crate::ddl::{assert_same, replicating, with_lanes};
-    use crate::schema_changes::random::choose;
+    use crate::schema_diff::random::choose;
 
     pub(crate) const COMMANDS: &str = include_str!("commands.sql");
 

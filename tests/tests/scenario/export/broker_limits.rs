@@ -7,6 +7,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::process::{Process, peak_resident_bytes};
     use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::soak;
     use walbraid_tests::topic::Topic;
     use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING};
     use walbraid_tests::wait::{PATIENCE, until};
@@ -75,7 +76,9 @@ mod long {
         let exporter = Process::start(&bed.write(&config, "alice"), &["export"]);
         wait(&pipeline).await;
 
-        insert_random(&bed, 301, 2_300).await;
+        // The smaller number takes 30 s, which is three times the timeout of a request.
+        let rows = soak::count(1_100, 2_300);
+        insert_random(&bed, 301, rows).await;
         exporter.wait_for_log(event("export_throttled")).await;
         until("status names the throttling", PATIENCE, async || {
             status(&pipeline).await["throttle_ms"].as_u64()
@@ -87,7 +90,7 @@ mod long {
         let mut table = topic(&bed, "t");
         kafka.service.address("plain").clone_into(&mut table.kafka);
         let events = read_more(&CommittedReader::open(&table), Vec::new()).await;
-        assert_eq!(events.len(), 2_300);
+        assert_eq!(events.len(), rows as usize);
         exporter.terminate().await;
         pipeline.terminate().await;
     }
@@ -97,7 +100,9 @@ mod long {
         let bed = Bed::new().await;
         let kafka = SecuredKafka::start(1).await;
         bed.both(TABLE).await;
-        insert_random(&bed, 1, 1_000).await;
+        // The smaller number takes twice the timeout of a request.
+        let rows = soak::count(500, 1_000);
+        insert_random(&bed, 1, rows).await;
         let mut config = bed.config();
         kafka.configure(config.text("snapshot", "mode", "initial"), "admin");
         kafka
@@ -106,7 +111,7 @@ mod long {
         let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.producer().expect(&[ACKNOWLEDGEMENT, CARRYING]);
         pipeline.run(&LONG_WAIT).await.expect(0);
-        insert_random(&bed, 1_001, 2_000).await;
+        insert_random(&bed, rows + 1, 2 * rows).await;
         pipeline.run(&LONG_WAIT).await.expect(0);
         bed.assert_equal().await;
         pipeline.terminate().await;

@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::log::event;
 
     use crate::export::{TABLE, alone, events, read_marks, start, wait, with_subscriber};
-    use crate::promotion::await_topic;
+    use crate::promote::await_topic;
 
     #[tokio::test]
     async fn an_idle_lane_outlives_its_options_and_an_exporter_waits_on_an_expired_topic() {

@@ -80,7 +80,7 @@ async fn teardown_discards_no_event_unasked() {
         assert!(refusal.contains("slot \""), "{refusal}");
 
         pipeline.start_producer();
-        crate::promotion::await_topic(&bed).await;
+        crate::promote::await_topic(&bed).await;
         pipeline.terminate().await;
         publisher.until_free(&bed.name).await;
         let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
@@ -115,7 +115,7 @@ async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request()
         ))
         .await;
     publisher.run(&emit("a", "k", 3)).await;
-    crate::promotion::await_topic(&bed).await;
+    crate::promote::await_topic(&bed).await;
 
     let exporter = start(&pipeline, "export");
     wait(&pipeline).await;
@@ -335,7 +335,7 @@ mod long {
             pipeline.start_producer();
             for number in [1, 2] {
                 publisher.run(&insert("'a'", number)).await;
-                crate::promotion::await_topic(&bed).await;
+                crate::promote::await_topic(&bed).await;
                 if number == 2 {
                     pipeline.run(&["export", "--reset"]).await.expect(0);
                 }

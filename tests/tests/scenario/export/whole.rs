@@ -21,7 +21,7 @@ mod long {
     use crate::ddl::{replicating, with_lanes};
     use crate::export::reader::FoldingReader;
     use crate::export::{read_marks, set_level, start_marking, status};
-    use crate::schema_changes::random::choose;
+    use crate::schema_diff::random::choose;
 
     const MIGRATIONS: &str = include_str!("whole.sql");
     const ROUND_MIGRATIONS: u64 = 15;
@@ -208,7 +208,7 @@ mod long {
             .div_ceil(ROUND_MIGRATIONS);
         eprintln!("seed {seed}");
         let pg_dump = Client::find("pg_dump").await;
-        let bed = crate::create_schema::long::bed(&pg_dump).await;
+        let bed = crate::schema_diff::create_schema::long::bed(&pg_dump).await;
         let publisher = bed.publisher().await;
         publisher.run(START).await;
         for table in TABLES {

@@ -8,11 +8,11 @@ mod long {
     use walbraid_tests::stack::Stack;
 
     use crate::ddl::assert_same;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::debezium::topics::EventTopics;
     use crate::export::services::read_gauge;
     use crate::export::{read_marks, start, wait, with_subscriber};
-    use crate::leaving::InitializedStream;
+    use crate::teardown::leaving::InitializedStream;
 
     const FULL_TABLES: &str = "SELECT coalesce(string_agg(relname, ' ' ORDER BY relname), '')
         FROM pg_class WHERE relreplident = 'f' AND relnamespace = 'public'::regnamespace";

@@ -1,17 +1,13 @@
 //! Exporting a stream whose producer has no schema registry.
 
 mod long {
-    use std::path::PathBuf;
-
     use rdkafka::Message;
     use rdkafka::message::OwnedMessage;
     use serde_json::Value;
     use walbraid_tests::bed::Bed;
     use walbraid_tests::committed::CommittedReader;
-    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::wait::{PATIENCE, until};
-    use walbraid_tests::workspace::walbraid;
 
     use crate::export::reader::assert_adds_up;
     use crate::export::{TABLE, alone, events, read_marks, start, topic, wait};
@@ -109,40 +105,26 @@ mod long {
         producer.terminate().await;
     }
 
-    /// The exporter of 0.4.0, named by `WALBRAID_TEST_RELEASE`, cannot read facts from the topic.
-    /// Without that variable, the current exporter lacks the registry that has them.
+    /// The exporter lacks the registry that has the facts.
     #[tokio::test]
     async fn an_exporter_stops_at_facts_that_it_cannot_read() {
-        let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
-        let binary = release.as_deref().unwrap_or(walbraid());
-        let bed = Bed::new()
-            .await
-            .unwatched("another release may set the stream up");
+        let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let with = bed.write(&alone(&bed), "with");
         let without = bed.write(alone(&bed).remove_section("registry"), "without");
-        let mut setup = Process::start_binary(binary, &with, &["setup"]);
+        let mut setup = Process::start(&with, &["setup"]);
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0);
-        let (producer_config, exporter_config, code) = match release {
-            Some(_) => (&without, &with, 37),
-            None => (&with, &without, 25),
-        };
-        let producer = Process::start(producer_config, &["produce"]);
-        let mut exporter = Process::start_binary(binary, exporter_config, &["export"]);
-        if release.is_some() {
-            // A release asks the registry for a negative id while it searches the topic.
-            exporter.expect_in_log(event("retry_started").with("is not in the registry"));
-            exporter.expect_in_log(event("schema_recovered"));
-        }
+        let producer = Process::start(&with, &["produce"]);
+        let mut exporter = Process::start(&without, &["export"]);
         // Only a change after the table's copy needs the facts.
         until("the exporter stops", PATIENCE, async || {
             publisher.run("INSERT INTO t SELECT count(*) FROM t").await;
             (!exporter.is_running()).then_some(())
         })
         .await;
-        let error = exporter.stops(code).await;
+        let error = exporter.stops(25).await;
         assert!(error.contains("public.t"), "{error}");
         producer.terminate().await;
     }

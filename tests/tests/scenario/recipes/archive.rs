@@ -14,8 +14,8 @@ mod long {
     use walbraid_tests::clients::Client;
 
     use super::RECIPES;
+    use crate::ddl::commands::assert_has;
     use crate::ddl::{migrate, replicating};
-    use crate::ddl_commands::assert_has;
     use crate::recipes::runner::RecipeRunner;
 
     const SCHEMA: &str = "

@@ -32,7 +32,7 @@ mod long {
 
     use super::RECIPES;
     use crate::backups::{bed_for, create_database};
-    use crate::ddl_commands::as_role;
+    use crate::ddl::commands::as_role;
     use crate::recipes::runner::RecipeRunner;
 
     async fn publish(runner: &RecipeRunner, bed: &Bed) {

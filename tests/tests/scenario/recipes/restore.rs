@@ -22,7 +22,7 @@ mod long {
     use walbraid_tests::stack::Stack;
 
     use super::RECIPES;
-    use crate::promotion::{replicate_everything, start};
+    use crate::promote::{replicate_everything, start};
     use crate::recipes::runner::RecipeRunner;
 
     /// The notes look like the lines that the recipe removes from a dump. The trigger's function

@@ -44,7 +44,7 @@ impl RecipeRunner {
         let name = self.declared.iter().find(|name| name.1 == words).unwrap();
         self.unread.borrow_mut().retain(|one| one != name);
         let replace = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
-        replacements.iter().fold(find_recipe(*name).text, replace)
+        replacements.iter().fold(find_recipe(*name), replace)
     }
 
     pub(super) async fn try_shell(&self, script: &str, variables: &[(&str, &str)]) -> Outcome {

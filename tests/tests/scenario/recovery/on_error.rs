@@ -176,8 +176,8 @@ async fn a_lane_that_loses_its_session_at_each_attempt_is_retrying() {
 
 mod long {
     use super::*;
+    use crate::apply::subscriber::role;
     use crate::ddl::replicating;
-    use crate::subscriber::role;
 
     const SINCE: &str = "SELECT since FROM walbraid.lanes WHERE state = 'stopped'";
 

@@ -3,8 +3,8 @@
 use walbraid_tests::bed::{Bed, Pipeline};
 
 use super::RESYNC;
+use crate::ddl::commands::assert_has;
 use crate::ddl::{assert_same, migrate, replicating};
-use crate::ddl_commands::assert_has;
 
 const RESYNC_AND_DROP: &[&str] = &["resync", "--all", "--yes", "--allow-drop"];
 

@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::bed::Pipeline;
     use walbraid_tests::log::event;
 
-    use crate::promotion::{self, await_topic};
+    use crate::promote::{self, await_topic};
     use crate::schema_map::{MappedStream, SharedSubscriber};
 
     const OBJECTS: &str = "
@@ -25,7 +25,7 @@ mod long {
         stream.bed.publisher().await.run(OBJECTS).await;
         let mut config = stream.replicating();
         config.text("sequences", "mode", sequences);
-        promotion::start(&stream.bed, &config).await
+        promote::start(&stream.bed, &config).await
     }
 
     async fn inspect_and_repair(billing: &MappedStream, pipeline: &Pipeline) {

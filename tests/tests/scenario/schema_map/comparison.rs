@@ -5,8 +5,8 @@ mod long {
     use walbraid_tests::bed::Pipeline;
     use walbraid_tests::log::event;
 
-    use crate::capture::drift::wait_for_drift;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::capture::drift::wait_for_drift;
+    use crate::ddl::commands::assert_has;
     use crate::schema_map::SharedSubscriber;
 
     /// The tables have the publishers' names, and other columns.

@@ -7,9 +7,9 @@ mod long {
     use walbraid_tests::session::Session;
 
     use crate::backups::bed_for;
-    use crate::ddl_commands::assert_has;
-    use crate::leaving::InitializedStream;
+    use crate::ddl::commands::assert_has;
     use crate::schema_map::{create_bed_beside, quote};
+    use crate::teardown::leaving::InitializedStream;
 
     const ITEMS: &str = "CREATE TABLE items (id serial PRIMARY KEY); INSERT INTO items VALUES (-1)";
 

@@ -3,8 +3,8 @@
 mod long {
     use walbraid_tests::clients::Client;
 
-    use crate::create_schema::long::create;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
+    use crate::schema_diff::create_schema::long::create;
     use crate::schema_map::{SharedSubscriber, quote};
 
     /// `{s}` is the schema, and `{other}` another mapped one. Between `$$`, names need no escapes.

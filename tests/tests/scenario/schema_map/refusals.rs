@@ -4,8 +4,8 @@ mod long {
     use walbraid_tests::bed::Pipeline;
     use walbraid_tests::clients::Client;
 
-    use crate::create_schema::long::create;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
+    use crate::schema_diff::create_schema::long::create;
     use crate::schema_map::SharedSubscriber;
 
     const USAGE: i32 = 2;

@@ -84,7 +84,7 @@ async fn a_migration_leaves_no_sequence_behind_the_rows() {
 
 mod long {
     use super::*;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
 
     const EXHAUST: &str = "SELECT setval('{t}_id_seq', 2147483607)\n{fill}";
     const FROM_BELOW: &str = "ALTER SEQUENCE below_id_seq MINVALUE -2147483648 RESTART -2147483648;

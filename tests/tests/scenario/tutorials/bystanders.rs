@@ -4,7 +4,7 @@ use walbraid_tests::application::Application;
 use walbraid_tests::session::Session;
 
 use super::reader::TutorialReader;
-use crate::ddl_commands::as_role;
+use crate::ddl::commands::as_role;
 
 pub(super) struct Bystanders {
     /// Its tables are published.

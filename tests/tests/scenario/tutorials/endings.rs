@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Server;
 
-    use crate::ddl_commands::{as_role, assert_has};
+    use crate::ddl::commands::{as_role, assert_has};
     use crate::tutorials::reader::TutorialReader;
 
     const CUTOVER: &str = "walbraid cutover --quiet-period 0";

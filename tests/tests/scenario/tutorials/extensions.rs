@@ -8,7 +8,7 @@ use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use super::reader::TutorialReader;
-use crate::ddl_commands::as_role;
+use crate::ddl::commands::as_role;
 
 pub(super) const CRON: &str = "CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO app";
 const POSTGIS: &str = "CREATE EXTENSION postgis";
@@ -209,7 +209,7 @@ mod long {
     use walbraid_tests::stock::StockBed;
 
     use super::*;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::tutorials::blocked_job::BlockedJob;
     use crate::tutorials::bystanders::Bystanders;
     use crate::tutorials::{WORK, assert_no_leftovers, await_exit, switch};

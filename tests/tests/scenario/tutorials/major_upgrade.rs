@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::cluster::StandbyOptions;
     use walbraid_tests::log::event;
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::tutorials::bystanders::Bystanders;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::{WORK, assert_no_leftovers, assert_no_warning, await_exit, upgrade};

@@ -12,7 +12,7 @@ mod long {
     use walbraid_tests::topic::Topic;
     use walbraid_tests::wait::{PATIENCE, until};
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::export::reader::{FoldingReader, assert_adds_up};
     use crate::tutorials::reader::{TutorialBed, TutorialReader};
     use crate::tutorials::{WORK, assert_no_leftovers, await_exit, switch, upgrade};
@@ -20,6 +20,7 @@ mod long {
     /// Two rules of the policy apply to this name.
     const TOPIC: &str = "serverless.capped.shop";
     const REVERSE: &str = "walbraid --config walbraid.reverse.toml";
+    const THIRD: &str = "walbraid --config third.toml";
     const COMPLETE: &str = "The switch is complete.";
     const CUTOVER: &str = r#"
 [cutover]
@@ -30,6 +31,8 @@ pause_limit = "50s"
         "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active";
     /// The rows of the three tables in `application.sql`.
     const ROWS: usize = 60;
+    const COUNT_ROWS: &str = "SELECT (SELECT count(*) FROM customers)
+        + (SELECT count(*) FROM orders) + (SELECT count(*) FROM visits)";
 
     /// Opens a tutorial whose `init` names the broker and no registry.
     async fn open_page(kafka: &SecuredKafka, page: &str, user: &str) -> TutorialReader {
@@ -104,12 +107,51 @@ pause_limit = "50s"
     }
 
     /// A second export marks its tables, because their topics have the events of the first.
-    async fn stop_second_export(mut reader: TutorialReader) {
+    async fn stop_second_export(reader: &mut TutorialReader) {
         let cause = "an earlier export";
-        assert_has(&run_command(&reader, "walbraid status").await, &[cause]);
+        assert_has(&run_command(reader, "walbraid status").await, &[cause]);
         let mut process = reader.background.take().unwrap();
         process.expect_in_log(event("export_incomplete").with(cause));
         process.terminate().await;
+    }
+
+    /// A recovery makes no slot until the topic is emptied.
+    async fn recover_from_lost_slot(reader: &mut TutorialReader) {
+        reader.background.take().unwrap().terminate().await;
+        let publisher = reader.bed.publisher().await;
+        let slots = "SELECT slot_name FROM pg_replication_slots";
+        until("the slot is dropped", PATIENCE, async || {
+            publisher.run(DROP_IDLE_SLOTS).await;
+            publisher.rows(slots).await.is_empty().then_some(())
+        })
+        .await;
+        let application = reader.open_application(&reader.bed.publisher_url).await;
+        application.run(WORK).await;
+
+        let resync = "walbraid resync --all --yes";
+        let refusal = empty_as_advised(reader, resync).await;
+        assert_has(&refusal, &["Nothing was changed"]);
+        assert!(publisher.rows(slots).await.is_empty());
+        assert_has(&run_command(reader, resync).await, &["created slot"]);
+        reader.start("walbraid run");
+        run_command(reader, "walbraid wait --timeout 100").await;
+        reader.assert_equal().await;
+    }
+
+    /// A second setup reuses the emptied topic, and exports each row again.
+    async fn set_up_export_again(reader: &mut TutorialReader) {
+        let mut events = FoldingReader::new(&reader.bed);
+        events.read().await;
+        let script = "psql postgres://admin@db1.example/shop -f walbraid.publisher.sql";
+        run_command(reader, script).await;
+        let refusal = empty_as_advised(reader, "walbraid setup").await;
+        assert!(!refusal.contains("created "), "{refusal}");
+        run_command(reader, "walbraid setup").await;
+        reader.start("walbraid run");
+        run_command(reader, "walbraid wait --timeout 100").await;
+        let rows = reader.bed.publisher().await.value(COUNT_ROWS).await;
+        assert_eq!(events.read().await.to_string(), rows);
+        stop_second_export(reader).await;
     }
 
     #[tokio::test]
@@ -119,6 +161,7 @@ pause_limit = "50s"
         deploy_release(&reader, &reader.bed.publisher_url, 1).await;
         run_command(&reader, "walbraid wait --timeout 100").await;
         reader.assert_equal().await;
+        recover_from_lost_slot(&mut reader).await;
         let report = reader.follow_until("walbraid teardown").await.stdout;
         let kept = reader.localize(&format!("kept topic \"{TOPIC}.control\""));
         assert_has(&report, &["removed slot", &kept]);
@@ -139,6 +182,8 @@ pause_limit = "50s"
         assert_has(&repeated, &["nothing to remove"]);
         // A teardown that still finds the export in the list of subscribers names that topic.
         assert!(report.contains(".subscribers") && !repeated.contains(".subscribers"));
+        set_up_export_again(&mut reader).await;
+        run_command(&reader, "walbraid teardown --yes").await;
         reader.finish().await;
     }
 
@@ -171,77 +216,25 @@ pause_limit = "50s"
         reader.start(&format!("{REVERSE} run"));
         deploy_release(&reader, &reader.bed.subscriber_url, 1).await;
         run_command(&reader, &format!("{REVERSE} wait --timeout 100")).await;
-        let returned = run_command(&reader, &format!("{REVERSE} cutover --switch --verify")).await;
-        assert_has(&returned, &[COMPLETE]);
-        switch::await_exit(&mut reader).await;
-        assert!(switch::is_open(&reader.bed.publisher_url).await);
-        run_command(&reader, &format!("{REVERSE} teardown")).await;
-        reader.assert_equal().await;
-    }
 
-    #[tokio::test]
-    async fn a_switch_back_with_a_reverse_stream_reuses_the_emptied_topic() {
-        let kafka = SecuredKafka::with_policy(&[]).await;
-        let mut reader = start_tutorial(&kafka, "migration.md").await;
-        let file = reader.locate("walbraid.toml");
-        fs::write(&file, fs::read_to_string(&file).unwrap() + CUTOVER).unwrap();
-        run_command(&reader, "walbraid cutover --switch --reverse").await;
-        switch::await_exit(&mut reader).await;
-        reader.start(&format!("{REVERSE} run"));
-        run_command(&reader, &format!("{REVERSE} wait --timeout 100")).await;
-
+        // A switch back with a reverse stream reuses the first stream's topic, once it is emptied.
         let back = format!("{REVERSE} cutover --switch --reverse=third.toml");
         empty_as_advised(&reader, &back).await;
         assert!(!reader.locate("third.toml").exists());
         assert_has(&run_command(&reader, &back).await, &[COMPLETE]);
         switch::await_exit(&mut reader).await;
-        reader.start("walbraid --config third.toml run");
-        deploy_release(&reader, &reader.bed.publisher_url, 1).await;
-        run_command(&reader, "walbraid --config third.toml wait --timeout 100").await;
-        run_command(&reader, "walbraid --config third.toml verify").await;
-        reader.background.take().unwrap().terminate().await;
-    }
+        assert!(switch::is_open(&reader.bed.publisher_url).await);
 
-    #[tokio::test]
-    async fn a_recovery_makes_no_slot_until_the_topic_is_emptied() {
-        let kafka = SecuredKafka::with_policy(&[]).await;
-        let mut reader = start_tutorial(&kafka, "replica.md").await;
-        reader.background.take().unwrap().terminate().await;
-        let publisher = reader.bed.publisher().await;
-        let slots = "SELECT slot_name FROM pg_replication_slots";
-        until("the slot is dropped", PATIENCE, async || {
-            publisher.run(DROP_IDLE_SLOTS).await;
-            publisher.rows(slots).await.is_empty().then_some(())
-        })
-        .await;
-        let application = reader.open_application(&reader.bed.publisher_url).await;
-        application.run(WORK).await;
-
-        let resync = "walbraid resync --all --yes";
-        let refusal = empty_as_advised(&reader, resync).await;
-        assert_has(&refusal, &["Nothing was changed"]);
-        assert!(publisher.rows(slots).await.is_empty());
-        assert_has(&run_command(&reader, resync).await, &["created slot"]);
-        reader.start("walbraid run");
-        run_command(&reader, "walbraid wait --timeout 100").await;
+        reader.start(&format!("{THIRD} run"));
+        deploy_release(&reader, &reader.bed.publisher_url, 2).await;
+        run_command(&reader, &format!("{THIRD} wait --timeout 100")).await;
+        run_command(&reader, &format!("{THIRD} verify")).await;
+        let last = run_command(&reader, &format!("{THIRD} cutover --switch --verify")).await;
+        assert_has(&last, &[COMPLETE]);
+        switch::await_exit(&mut reader).await;
+        assert!(switch::is_open(&reader.bed.subscriber_url).await);
+        run_command(&reader, &format!("{THIRD} teardown")).await;
         reader.assert_equal().await;
-        reader.background.take().unwrap().terminate().await;
-    }
-
-    #[tokio::test]
-    async fn a_second_setup_reuses_the_emptied_topic() {
-        let kafka = SecuredKafka::with_policy(&[]).await;
-        let mut reader = start_tutorial(&kafka, "events.md").await;
-        reader.follow_until("walbraid teardown").await;
-        let script = "psql postgres://admin@db1.example/shop -f walbraid.publisher.sql";
-        run_command(&reader, script).await;
-        let refusal = empty_as_advised(&reader, "walbraid setup").await;
-        assert!(!refusal.contains("created "), "{refusal}");
-        run_command(&reader, "walbraid setup").await;
-        reader.start("walbraid run");
-        run_command(&reader, "walbraid wait --timeout 100").await;
-        assert_eq!(FoldingReader::new(&reader.bed).read().await, 2 * ROWS);
-        stop_second_export(reader).await;
     }
 
     #[tokio::test]
@@ -284,6 +277,6 @@ pause_limit = "50s"
         reader.start("walbraid run");
         run_command(&reader, "walbraid wait --timeout 100").await;
         assert_eq!(events.read().await, ROWS);
-        stop_second_export(reader).await;
+        stop_second_export(&mut reader).await;
     }
 }

@@ -16,7 +16,7 @@ use walbraid_tests::stack::Stack;
 use walbraid_tests::stock::StockBed;
 use walbraid_tests::workspace::{root, walbraid};
 
-use crate::ddl_commands::as_role;
+use crate::ddl::commands::as_role;
 
 /// Without a terminal, psql takes a new password from standard input.
 const TYPE: &str = r#"unset "${!WALBRAID_@}"; cd "$DIRECTORY"; PATH=$BINARIES:$PATH

@@ -2,7 +2,7 @@
 
 use walbraid_tests::process::run;
 
-use crate::ddl_commands::assert_has;
+use crate::ddl::commands::assert_has;
 
 #[tokio::test]
 async fn init_refuses_goals_that_contradict_its_options_and_writes_no_password_into_a_script() {
@@ -49,7 +49,7 @@ async fn init_refuses_goals_that_contradict_its_options_and_writes_no_password_i
 mod long {
     use walbraid_tests::managed::Provider;
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::{WORK, await_exit, upgrade};
 
@@ -204,7 +204,7 @@ mod long {
         reader.adapt("walbraid@db2", "admin@db2");
         reader.follow_until("walbraid wait").await;
         reader.background.as_mut().unwrap().expect_in_log("origin");
-        let url = crate::ddl_commands::as_role(&reader.bed.publisher_url, "admin");
+        let url = crate::ddl::commands::as_role(&reader.bed.publisher_url, "admin");
         let application = walbraid_tests::session::Session::open(&url).await;
         application.run(&upgrade(1)).await;
         application.run(WORK).await;

@@ -7,8 +7,8 @@ mod long {
     use walbraid_tests::process::{Process, run};
     use walbraid_tests::wait::{PATIENCE, until};
 
+    use crate::ddl::commands::assert_has;
     use crate::ddl::replicating;
-    use crate::ddl_commands::assert_has;
     use crate::export::reader::FoldingReader;
     use crate::tutorials::reader::{TutorialReader, WITH_EXPORT};
     use crate::tutorials::{WORK, await_exit, switch};

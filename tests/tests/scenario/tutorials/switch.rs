@@ -14,7 +14,7 @@ use walbraid_tests::receipts::{ReceiptLoad, create_receipts};
 use walbraid_tests::session::Session;
 
 use super::reader::TutorialReader;
-use crate::ddl_commands::as_role;
+use crate::ddl::commands::as_role;
 
 const LOAD: ReceiptLoad = ReceiptLoad {
     clients: 4,
@@ -89,7 +89,7 @@ mod long {
     use walbraid_tests::receipts::ReceiptClients;
 
     use super::*;
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
 
     #[tokio::test]
     async fn clients_write_through_a_switch_and_the_switch_back() {

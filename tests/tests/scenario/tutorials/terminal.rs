@@ -3,7 +3,7 @@
 mod long {
     use std::fs;
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
 
     const TABLES: usize = 40;

@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::managed::Provider;
     use walbraid_tests::session::Session;
 
-    use crate::ddl_commands::{as_role, assert_has};
+    use crate::ddl::commands::{as_role, assert_has};
     use crate::tutorials::WORK;
     use crate::tutorials::reader::TutorialReader;
 

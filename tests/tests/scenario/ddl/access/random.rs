@@ -10,7 +10,7 @@ mod long {
 
     use crate::ddl::access::{create_roles, granting, read_as};
     use crate::ddl::assert_same;
-    use crate::schema_changes::random::choose;
+    use crate::schema_diff::random::choose;
 
     const COMMANDS: &str = include_str!("commands.sql");
 

@@ -14,7 +14,7 @@ use super::LifePlan;
 use super::operator::{SiteOperator, find_command, list_commands};
 use super::shop::{self, EXPORT_OPTIONS, SalesClient};
 use super::topics::ExportedTopics;
-use crate::ddl_commands::{as_role, assert_has};
+use crate::ddl::commands::{as_role, assert_has};
 use crate::tutorials::reader::{CREATE_ADMIN, TutorialReader, WITH_EXPORT};
 
 const OLD_MAJOR: u32 = 15;

@@ -6,7 +6,7 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::wait::{PATIENCE, until};
 
-    use crate::ddl_commands::{as_role, assert_has};
+    use crate::ddl::commands::{as_role, assert_has};
     use crate::tutorials::WORK;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::switch::{await_exit, read_privileges};

@@ -17,7 +17,7 @@ mod long {
     use walbraid_tests::soak;
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::switch::{
         COMPLETE, LOAD, PAUSE_LIMIT, await_exit, is_open, read_privileges, start_migration,

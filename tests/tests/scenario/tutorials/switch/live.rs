@@ -3,7 +3,7 @@
 mod long {
     use walbraid_tests::pooler::{PgBouncer, add_switch_commands};
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::tutorials::WORK;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::switch::{PAUSE_LIMIT, await_exit};

@@ -3,7 +3,7 @@
 mod long {
     use walbraid_tests::process::{Process, run};
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl::commands::assert_has;
     use crate::export::reader::FoldingReader;
     use crate::tutorials::WORK;
     use crate::tutorials::reader::{TutorialReader, WITH_EXPORT};

@@ -1,0 +1,6 @@
+//! What a new user installs and runs first, and the scripts that `init` writes.
+
+mod first_steps;
+mod installation;
+mod keyless;
+mod scripts;

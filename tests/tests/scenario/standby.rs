@@ -1,0 +1,4 @@
+//! Streams and copies that read the publisher's standby.
+
+mod commands;
+mod reads;

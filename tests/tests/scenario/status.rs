@@ -1,0 +1,5 @@
+//! What `status`, its page and `doctor` tell the operator.
+
+mod doctor;
+mod page;
+mod retention;
