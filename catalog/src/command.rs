@@ -25,7 +25,6 @@ use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, ReportedName, SchemaC
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote::{identifier, qualified, readable};
 
-pub(crate) use self::access::RestrictionStep;
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName};
 pub use self::label::ObjectLabel;
 use crate::deferred::DeferredStatement;

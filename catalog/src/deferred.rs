@@ -363,8 +363,9 @@ mod tests {
             ..using("k")
         };
         let build = DeferredStatement {
+            uses: unique_build().uses,
             build: Some(unique_build()),
-            ..using("t")
+            ..DeferredStatement::default()
         };
         let pending = [
             ("t", using("t")),

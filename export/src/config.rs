@@ -129,9 +129,12 @@ impl ExportConfig {
             matches!(rest, "" | "_control" | "_snapshot" | "_subscribers")
                 || rest.starts_with("_export_")
         };
+        // Kafka's and the registry's own topics start with an underscore.
         name.strip_prefix(&main).is_some_and(is_side)
-            || matches!(name.strip_prefix(&prefix), Some("_transaction" | "_message"))
-            // Kafka's and the registry's own topics start with an underscore.
+            || matches!(
+                name.strip_prefix(&prefix),
+                Some("_transaction" | "_message")
+            )
             || name.starts_with('_')
             || topic.starts_with("walbraid.")
     }

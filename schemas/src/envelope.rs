@@ -171,8 +171,8 @@ pub struct Origin {
 pub struct TableRef {
     /// The registry's id. It is negative if the schema is only in the topic.
     pub schema_id: i32,
-    /// [`crate::avro::fingerprint::of`] the schema's text: a registry that lost its data gives ids out
-    /// again.
+    /// [`crate::avro::fingerprint::of`] the schema's text: a registry that lost its data gives
+    /// ids out again.
     pub fingerprint: i64,
 }
 

@@ -18,6 +18,7 @@ mod planner;
 mod recheck;
 mod record;
 mod repair;
+mod rounds;
 mod row_writer;
 mod sample;
 pub mod scrub;
@@ -28,36 +29,23 @@ mod tolerance;
 pub mod verdict;
 
 use std::collections::HashMap;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use tokio::time::{Instant, timeout_at};
-use walbraid_consumer::table_sync::{self, OtherWriters};
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::marks::MarkSnapshot;
 use walbraid_subscriber::store::scrubs;
-use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
 use self::earlier::ActivityList;
 use self::outcome::{VerifyOutcome, VerifyStatus};
-use self::plan::ComparisonPlan;
-use self::tolerance::RowTolerance;
+use self::rounds::compare_pending;
 use crate::command::verify::outcome::VerifyReport;
 use crate::config::Config;
 use crate::operator::options::diagnosis::VerifyArgs;
 use crate::operator::{Operator, confirm};
 use crate::servers::subscriber::delay;
 use crate::stream::lifecycle::{self, StreamCommand};
-
-/// How often a table is compared again because it was truncated or rewritten meanwhile.
-const ROUNDS_MAX: u32 = 10;
-
-/// The time for all optional tables together.
-const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// No server reads a larger table in that time, so it is not begun. This is 1 GiB on each side.
-const OPTIONAL_PAGES_MAX: u64 = 2 * 131_072;
 
 /// The tables that a comparison must read. It reads the others if that takes little time.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -207,101 +195,4 @@ fn list_unequal(mut tables: Vec<VerifyOutcome>) -> Vec<UnequalTable> {
         is_as_intended: one.is_as_intended,
     };
     tables.into_iter().map(describe).collect()
-}
-
-/// Runs the first pass of an optional table. Returns `None` if it does not end by the deadline.
-async fn sum_until(
-    pair: &ServerPair<'_>,
-    plan: &ComparisonPlan,
-    deadline: Instant,
-) -> Option<Result<compare::BucketSums, Stop>> {
-    if Instant::now() >= deadline || plan.pages > OPTIONAL_PAGES_MAX {
-        return None;
-    }
-    let sums = compare::sum_sides(pair, plan);
-    timeout_at(deadline, sums).await.ok()
-}
-
-/// Returns the LSN of the last comparison. `aligned` is the LSN of snapshots that are open already.
-async fn compare_pending(
-    pair: &ServerPair<'_>,
-    tables: &mut [VerifyOutcome],
-    mut aligned: Option<Lsn>,
-) -> Result<Lsn, Stop> {
-    let mut lsn = Lsn::INVALID;
-    let config = pair.config;
-    let writers =
-        OtherWriters::read(&pair.control, &config.stream, &config.consumer.replication).await?;
-    let mut deadline = None;
-    for round in 1..=ROUNDS_MAX {
-        let mut pending = Vec::from_iter(
-            tables
-                .iter_mut()
-                .filter(|one| one.status == VerifyStatus::Pending),
-        );
-        if pending.is_empty() && aligned.is_none() {
-            break;
-        }
-        // The optional tables come last, from the smallest on.
-        pending.sort_by_key(|one| Some(one.plan.as_ref().filter(|_| one.is_optional)?.pages));
-        pair.meter.expect(
-            pending
-                .iter()
-                .filter_map(|one| Some(one.plan.as_ref()?.pages))
-                .sum(),
-        );
-        lsn = match aligned.take() {
-            Some(lsn) => lsn,
-            None => pair.align(None).await?,
-        };
-        let compared_at = scrubs::read_clock(pair.subscriber.main()).await?;
-        let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
-        copies.retain(|copy| copy.state != table_sync::State::Ready);
-        for table in &mut pending {
-            let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {
-                continue;
-            };
-            let busy = |why: &str| {
-                Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
-                    .hint("Run walbraid wait, and then verify it again.")
-            };
-            let sums = if copies.iter().any(|copy| copy.table == *name) {
-                Some(Err(busy("is still being copied")))
-            } else if table.is_optional {
-                let deadline = deadline.get_or_insert_with(|| Instant::now() + OPTIONAL_TIME_MAX);
-                sum_until(pair, plan, *deadline).await
-            } else {
-                Some(compare::sum_sides(pair, plan).await)
-            };
-            let Some(sums) = sums else {
-                table.status = VerifyStatus::Postponed;
-                continue;
-            };
-            let compared = async { compare::table(pair, plan, sums?).await }.await;
-            match compared {
-                Ok(Some(comparison)) => {
-                    let mut counts = comparison.count_differences();
-                    // --ignore-extra does not count these rows.
-                    if comparison.rows[1] > comparison.rows[0] {
-                        counts = counts.combine(DifferenceCounts::EXTRA, i64::max);
-                    }
-                    table.is_as_intended = counts == DifferenceCounts::NONE
-                        || RowTolerance::find_inherent(pair, plan, &writers)
-                            .await
-                            .limits
-                            .contains(counts);
-                    table.compared_at = Some(compared_at);
-                    table.record(comparison);
-                }
-                // No earlier result stands for a table that has been rewritten.
-                Ok(None) if round < ROUNDS_MAX => table.is_optional = false,
-                Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
-                Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
-                Err(stop) => table.fail(stop),
-            }
-        }
-        pair.end().await?;
-    }
-    pair.meter.finish();
-    Ok(lsn)
 }

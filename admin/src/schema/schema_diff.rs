@@ -430,8 +430,10 @@ async fn read_scope(
     subscriber: &Session,
 ) -> Result<(PublishedScope, SchemaScope), Stop> {
     let published = PublishedScope::read(config, publisher).await?;
-    let mut scope = SchemaScope::default();
-    scope.tables = read_tables(config, publisher, &published.tables).await?;
+    let mut scope = SchemaScope {
+        tables: read_tables(config, publisher, &published.tables).await?,
+        ..SchemaScope::default()
+    };
     let publications = &config.producer.publisher.publications;
     for row in publisher
         .fetch_all(EXCEPTED_TABLES, &[publications])

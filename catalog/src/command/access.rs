@@ -154,11 +154,15 @@ impl<'a> AccessPlanner<'a> {
             let kind = kind.clone();
             Some(ObjectPart { kind, name })
         });
-        let mut entry = AccessChange::default();
-        entry.subject = subject;
+        let mut entry = AccessChange {
+            subject,
+            ..AccessChange::default()
+        };
         for part in columns.chain([None]) {
-            let mut rules = RuleChange::default();
-            rules.part = part;
+            let rules = RuleChange {
+                part,
+                ..RuleChange::default()
+            };
             entry.rules.push(rules);
         }
         self.entries.push(entry);

@@ -23,8 +23,10 @@ pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Resul
         .name;
     let begin = "SET TimeZone = 'UTC'; BEGIN ISOLATION LEVEL REPEATABLE READ";
     subscriber.run(begin).await?;
-    let mut filter = Filter::default();
-    filter.conflict = options.conflict;
+    let mut filter = Filter {
+        conflict: options.conflict,
+        ..Filter::default()
+    };
     filter.table.clone_from(&options.table);
     let records = conflicts::read(&subscriber, &stream, &filter, options.limit).await?;
     let counts = conflicts::counts(&subscriber, &stream, &filter).await?;

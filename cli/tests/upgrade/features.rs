@@ -1,5 +1,5 @@
-//! The JSON fields, metrics and routes since 0.1.0 with schema 4 that the single lane in `interface` does not
-//! show: those of several lanes, copies, marks, conflicts, `verify`, `tail` and the status page.
+//! The JSON fields, metrics and routes that the single lane in `interface` does not show: those
+//! of several lanes, copies, marks, conflicts, `verify`, `tail` and the status page.
 
 use std::collections::BTreeSet;
 use std::time::Instant;

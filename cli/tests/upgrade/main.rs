@@ -9,6 +9,7 @@ mod features;
 mod interface;
 mod migration;
 mod offered;
+mod oldest_schema;
 mod restore;
 mod restore_export;
 mod restore_pair;

@@ -76,8 +76,8 @@ const ROWS: &str = r#"SELECT string_agg(r, E'\n' ORDER BY r COLLATE "C") FROM (
                           UNION ALL SELECT 'price' || price::text FROM price
                           UNION ALL SELECT 'stock' || stock::text FROM stock) AS rows (r)"#;
 
-/// Restores the topics and the subscriber of 0.1.0 with schema 4, with the bed's name as the consumer group.
-async fn restore_dfd883b(bed: &Bed) -> Session {
+/// Restores the topics and the subscriber of 0.1.0 with schema 4. The group has the bed's name.
+async fn restore_schema_4(bed: &Bed) -> Session {
     let restore = async |suffix: &str, partitions, records: Vec<Value>| {
         restore_records(&side_topic(&bed.topic, suffix), partitions, &records).await;
     };
@@ -97,7 +97,7 @@ async fn restore_dfd883b(bed: &Bed) -> Session {
 }
 
 /// Resumes the fixture of 0.1.0 with schema 4 in one `lanes.order`, and checks the end state.
-async fn resume_dfd883b(bed: &Bed, subscriber: &Session, order: &str) {
+async fn resume_schema_4(bed: &Bed, subscriber: &Session, order: &str) {
     let in_flight = "item ready, note ready, price copying, stock copying";
     assert_eq!(subscriber.value(COPIES).await, in_flight);
     assert_eq!(subscriber.value(COPY_LEFTOVERS).await, "2 chunks, 4 parked");
@@ -183,14 +183,14 @@ async fn a_released_stream_with_lanes_copies_and_conflicts_is_resumed() {
     restore_schemas(&schemas, &stack.addresses.registry_url).await;
     let as_it_was = async {
         let bed = Bed::on(stack.between(&stack, &stack)).await;
-        let subscriber = restore_dfd883b(&bed).await;
+        let subscriber = restore_schema_4(&bed).await;
         restore_offsets(V0_1_SCHEMA_4, &bed.topic, &bed.name).await;
-        resume_dfd883b(&bed, &subscriber, "dependency").await;
+        resume_schema_4(&bed, &subscriber, "dependency").await;
     };
     let in_total_order_after_the_offsets_expired = async {
         let bed = Bed::on(stack.between(&stack, &stack)).await;
-        let subscriber = restore_dfd883b(&bed).await;
-        resume_dfd883b(&bed, &subscriber, "total").await;
+        let subscriber = restore_schema_4(&bed).await;
+        resume_schema_4(&bed, &subscriber, "total").await;
     };
     tokio::join!(as_it_was, in_total_order_after_the_offsets_expired);
 }

@@ -1,4 +1,4 @@
-//! A promotion and a reversal of 0.3.0 are told apart, before and after the schema's upgrade.
+//! A promotion and a reversal of 0.3.0 are told apart by the schema's upgrade.
 
 use walbraid_schemas::StopKind;
 use walbraid_tests::bed::Bed;
@@ -6,7 +6,7 @@ use walbraid_tests::bed::Bed;
 use crate::restore::{configure_restored, restore_stream};
 use crate::{Release, V0_3};
 
-/// `resync` refuses a stream that has ended before it changes anything, and `consume` upgrades.
+/// `resync` upgrades the schema. It then refuses the stream that has ended, as `consume` does.
 async fn assert_end(fixture: Release, stored: &str, message: &str) {
     let bed = Bed::new().await;
     let subscriber = bed.subscriber().await;
@@ -20,9 +20,6 @@ async fn assert_end(fixture: Release, stored: &str, message: &str) {
     };
     let resync = ["resync", "item", "--yes"];
     refuse(&resync).await;
-    let version = "SELECT version FROM walbraid.version";
-    assert_eq!(subscriber.value(version).await, "5");
-
     refuse(&["consume"]).await;
     let end = "SELECT stream_end FROM walbraid.streams";
     assert_eq!(subscriber.value(end).await, stored);

@@ -17,7 +17,7 @@ use rdkafka::error::KafkaError;
 use walbraid_kafka::error::{classify_call, is_from_registry};
 use walbraid_schemas::error::{Stop, StopKind};
 use walbraid_schemas::process::backoff::BackOff;
-use walbraid_wire::{Error as WireError, ServerError, ServerRole, SqlState};
+use walbraid_wire::{Error as WireError, ServerRole, SqlState};
 
 /// Pauses between retries.
 const BACK_OFF: BackOff = BackOff {

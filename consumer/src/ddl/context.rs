@@ -75,8 +75,10 @@ impl DdlSession {
                 let setup = format!("SELECT pg_replication_origin_session_setup({origin})");
                 session.batch_execute(&setup).await?;
             }
-            let mut rules = SubscriberRules::default();
-            rules.major = session.server_version().major;
+            let mut rules = SubscriberRules {
+                major: session.server_version().major,
+                ..SubscriberRules::default()
+            };
             let role = session.query_one("SELECT current_user::text", &[]).await?;
             rules.role = role.try_get(0)?;
             rules

@@ -139,8 +139,10 @@ impl ChangeApplier<'_> {
             let table = TableName::new(schema, name);
             if published.contains(&table) && !context.config.replication.excludes(schema, name) {
                 self.copy_values(&table, REUSED).await?;
-                let mut columns = ChangedColumns::default();
-                columns.cast = row.try_get("columns")?;
+                let columns = ChangedColumns {
+                    cast: row.try_get("columns")?,
+                    ..ChangedColumns::default()
+                };
                 self.note_columns(&table, &columns).await?;
             }
         }

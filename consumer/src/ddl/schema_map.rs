@@ -100,12 +100,14 @@ fn is_trusted(subject: &ChangeSubject, replication: &ReplicationSettings) -> boo
 
 fn build_report(object: impl Into<ObjectLabel>, reason: impl Into<String>) -> CommandReport {
     let label = object.into();
-    let mut report = CommandReport::default();
-    report.object = label.text;
-    report.name = label.name;
-    report.reason = Some(reason.into());
-    report.is_compared = true;
-    report
+
+    CommandReport {
+        object: label.text,
+        name: label.name,
+        reason: Some(reason.into()),
+        is_compared: true,
+        ..CommandReport::default()
+    }
 }
 
 /// The subscriber's name for an unquoted type such as `public.mood`. `None` if that name would be

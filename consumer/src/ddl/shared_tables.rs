@@ -76,7 +76,8 @@ impl<'a> TableEffect<'a> {
         };
         let message = format!("cannot {action} table {table}, because {why}");
         Failure::Definite(Stop::new(StopKind::SubscriberShape, message).hint(
-            "If no other writer needs it as it is, make the change on the subscriber yourself. See `walbraid help shared-tables`.",
+            "If no other writer needs it as it is, make the change on the subscriber yourself. \
+             See `walbraid help shared-tables`.",
         ))
     }
 }

@@ -61,6 +61,7 @@ pub(crate) const BATCHES_MAX: usize = 2;
 #[derive(Debug)]
 pub(crate) enum MapperOutput {
     /// Records for the engine.
+    #[allow(clippy::vec_box, reason = "the engine takes each record in its box")]
     Records(Vec<Box<Record>>),
     /// The next offset is not in the topic.
     OutOfRange,

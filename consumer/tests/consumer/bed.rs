@@ -209,7 +209,7 @@ impl Bed {
     pub(crate) fn committed(&self) -> Option<i64> {
         let asker: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", &self.kafka)
-            .set("group.id", self.config().kafka.group_id.clone())
+            .set("group.id", self.config().kafka.group_id)
             .create()
             .unwrap();
         let mut list = TopicPartitionList::new();

@@ -64,7 +64,7 @@ async fn an_older_schema_is_upgraded_and_whoever_may_apply_still_may() {
     );
     sql.batch_execute(&rights).await.unwrap();
     let refused = schema::require(sql).await.unwrap_err();
-    assert_eq!(hint(refused), "Run walbraid setup, which upgrades it.");
+    assert!(hint(refused).starts_with("Run `walbraid setup` as the owner"));
 
     assert_eq!(schema::install(sql).await.unwrap(), Installed::Upgraded);
     assert_eq!(schema::version(sql).await.unwrap(), Some(VERSION));

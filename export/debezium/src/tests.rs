@@ -24,6 +24,7 @@ use walbraid_schemas::sql::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Carrier, Column, Identity, Lsn, Stop, Table, row};
 
+use crate::buffer::KafkaEvent;
 use crate::*;
 
 /// Stand-ins for the values that have no text.

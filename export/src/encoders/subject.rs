@@ -261,6 +261,6 @@ mod tests {
     fn a_name_in_a_command_is_literal_for_the_shell_and_the_pattern() {
         assert_eq!(quote_argument(&TableName::new("s", "T_1")), "s.T_1");
         let quoted = quote_argument(&TableName::new("a.b", "*'\"$x"));
-        assert_eq!(quoted, r#"'"a.b"."*'\''""$x"'"#);
+        assert_eq!(quoted, r#""\"a.b\".\"*'\"\""'$x"'"#);
     }
 }

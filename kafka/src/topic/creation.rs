@@ -169,7 +169,11 @@ mod tests {
     #[test]
     fn only_the_refused_settings_are_omitted() {
         let main = TopicSpec::for_main(1, -1, 7, Some(9));
-        let control = TopicSpec::for_control(&SnapshotSettings::default(), -1);
+        let snapshot = SnapshotSettings {
+            retention_ms: 604_800_000,
+            ..SnapshotSettings::default()
+        };
+        let control = TopicSpec::for_control(&snapshot, -1);
         let state = TopicSpec::for_export_state(-1);
         let events = TopicSpec::for_events(1, -1, 9);
         for (spec, forbidden, expected) in [

@@ -164,9 +164,11 @@ async fn read(sql: &Sql) -> Result<HashMap<u32, TableKeys>, Error> {
     }
     for row in sql.query(&format!("{TABLES} {FOREIGN_KEYS}"), &[]).await? {
         let parent = trees.entry(row.try_get(1)?).or_default();
-        let mut key = ForeignKey::default();
-        key.parent = parent.root.clone().unwrap_or_default();
-        key.parent_columns = row.try_get(3)?;
+        let mut key = ForeignKey {
+            parent: parent.root.clone().unwrap_or_default(),
+            parent_columns: row.try_get(3)?,
+            ..ForeignKey::default()
+        };
         if !parent.referenced.contains(&key) {
             parent.referenced.push(key.clone());
         }

@@ -70,7 +70,7 @@ impl CopyError {
         };
         let hint = format!(
             "Correct the values on the publisher with {method}; see `walbraid help \
-             copy-and-resync invalid-text`. {COPY_STOPPED}"
+             marks convert-invalid-text`. {COPY_STOPPED}"
         );
         let message = format!("{subject} bytes that cannot be converted to UTF-8");
         Self {

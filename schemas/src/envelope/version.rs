@@ -9,8 +9,8 @@
 //! 1. Add a variant, a schema and a decoder. Never change a released one.
 //! 2. Make sure that no datum is valid in two versions with different meanings. Appending a field
 //!    or a union branch does that, because a decoder must consume every byte.
-//! 3. Write its number in the [`crate::envelope::headers::VERSION`] header, so that older readers report the
-//!    version instead of a damaged record.
+//! 3. Write its number in the [`crate::envelope::headers::VERSION`] header, so that older readers
+//!    report the version instead of a damaged record.
 //! 4. Add `tests/golden/envelope-N.hex`.
 
 use apache_avro::Schema;

@@ -12,11 +12,12 @@ use crate::random::for_seeds;
 use crate::versions::golden;
 
 fn sample() -> LaneInfo {
-    let mut rules = Rules::default();
-    rules.publications = vec!["shop".into()];
-    rules.local_origin_only = true;
-    rules.key = "tenant_id".into();
-    rules.table_keys = [("public.tenants".into(), "id".into())].into();
+    let rules = Rules {
+        publications: vec!["shop".into()],
+        local_origin_only: true,
+        key: "tenant_id".into(),
+        table_keys: [("public.tenants".into(), "id".into())].into(),
+    };
     let mut info = LaneInfo::new(2, Layout::first(3, Lsn(1)).next(4, &rules, Lsn(1000)));
     info.layout.rules_fingerprint = -77;
     info.wal_previous_lsn = Lsn(2000);

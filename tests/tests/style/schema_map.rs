@@ -12,7 +12,7 @@ const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
         ".push_update(",
         &[
             "consumer/reader/src/log/transactions/lane.rs",
-            "consumer/subscriber/src/out_of_sync/marker.rs",
+            "consumer/subscriber/src/marks/marker.rs",
         ],
     ),
     (
@@ -33,7 +33,6 @@ const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
         &[
             "admin/src/command/cutover/writes/topic.rs",
             "admin/src/command/promote/history.rs",
-            "consumer/subscriber/src/inspect/tail.rs",
         ],
     ),
 ];

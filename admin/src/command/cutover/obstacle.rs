@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn the_printed_option_can_be_pasted_into_a_shell() {
         let obstacle = CutoverObstacle::new(ObstacleKind::Sequence, "s.\"it's $x\"", "Missing.");
-        let expected = r#"refused   Missing. [--accept 'sequence:s."it'\''s $x"']"#;
+        let expected = r#"refused   Missing. [--accept "sequence:s.\"it's "'$x"']"#;
         assert_eq!(obstacle.describe(&[]), expected);
     }
 }

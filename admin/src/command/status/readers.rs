@@ -305,12 +305,14 @@ mod tests {
     /// Reads `ID` or `ID=GROUP`. A leading `-` means that the reader has left.
     fn parse_entry(text: &str) -> Subscriber {
         let mut words = text.trim_start_matches('-').split('=').map(str::to_owned);
-        let mut entry = Subscriber::default();
-        entry.id = words.next().unwrap();
-        entry.group = words.next();
-        entry.has_left = text.starts_with('-');
-        entry.producer_stream = "s".to_owned();
-        entry
+
+        Subscriber {
+            id: words.next().unwrap(),
+            group: words.next(),
+            has_left: text.starts_with('-'),
+            producer_stream: "s".to_owned(),
+            ..Subscriber::default()
+        }
     }
 
     #[test]

@@ -121,9 +121,11 @@ impl StreamSharing {
         stream: &Stream,
     ) -> Result<(), Stop> {
         if let Some(export) = self.config.export.as_ref().filter(|_| self.keeps_export) {
-            let mut entry = Subscriber::default();
-            entry.id = roster_id(export);
-            entry.group = Some(export.group());
+            let mut entry = Subscriber {
+                id: roster_id(export),
+                group: Some(export.group()),
+                ..Subscriber::default()
+            };
             entry.producer_stream.clone_from(&stream.name);
             entry.source = Some((
                 stream.publisher_system_identifier.clone(),

@@ -75,7 +75,7 @@ pub(super) async fn clear(
                 {
                     table.status = VerifyStatus::Pending;
                 }
-                super::compare_pending(pair, tables, None).await?;
+                super::rounds::compare_pending(pair, tables, None).await?;
                 continue;
             }
         }

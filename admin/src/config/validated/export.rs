@@ -82,8 +82,10 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
 }
 
 fn read_events(check: &mut ConfigValidator) -> EventSettings {
-    let mut events = EventSettings::default();
-    events.topic_prefix = check.text(PREFIX);
+    let mut events = EventSettings {
+        topic_prefix: check.text(PREFIX),
+        ..EventSettings::default()
+    };
     if check.text("export.format") == "json" {
         events.format = EventFormat::Json;
     }

@@ -212,8 +212,10 @@ pub(crate) async fn register(
     producer_stream: &str,
     clone_lsn: Option<Lsn>,
 ) -> Result<(), Stop> {
-    let mut entry = Subscriber::default();
-    entry.clone_lsn = clone_lsn.map(|lsn| lsn.0);
+    let mut entry = Subscriber {
+        clone_lsn: clone_lsn.map(|lsn| lsn.0),
+        ..Subscriber::default()
+    };
     (entry.id, entry.group) = (id.to_owned(), Some(config.consumer.kafka.group_id.clone()));
     producer_stream.clone_into(&mut entry.producer_stream);
     register_entry(config, entry).await

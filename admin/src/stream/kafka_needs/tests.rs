@@ -130,7 +130,7 @@ fn every_topic_of_events_is_listed_and_has_an_acl() {
 fn a_name_stays_text_in_both_formats() {
     let config = configure(REPLICA, "kafka.group.id=a'\"$(b)");
     for (format, expected) in [
-        (KafkaListFormat::Commands, r#"--group 'a'\''"$(b)'"#),
+        (KafkaListFormat::Commands, r#"--group "a'\""'$(b)'"#),
         (KafkaListFormat::Strimzi, r#"name: "a'\"$(b)"}"#),
     ] {
         let text = write_list(&config, &[], format);

@@ -306,7 +306,7 @@ mod tests {
         for number in 1..=units.len() as u64 {
             hash.committed(UnitId(number));
         }
-        assert!(hash.is_empty() && hash.touches() == 0);
+        assert!(hash.entries.is_empty() && hash.touches() == 0);
         last
     }
 

@@ -419,9 +419,9 @@ impl Consumer {
 
     fn check_memory(&self) {
         let held = self.engine.status().buffered_bytes;
+        // The third term is for prepared transactions: those kept, and the one that arrives.
         let bound = self.config.buffer_bytes_max
             + self.config.transaction_memory_bytes
-            // Prepared transactions: those that are kept, and the one that arrives.
             + self.config.transaction_memory_bytes
             + 8 * RECORD_BYTES_MAX;
         assert!(held <= bound, "{held} bytes are held, allowed are {bound}");

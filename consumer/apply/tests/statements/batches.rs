@@ -267,6 +267,7 @@ fn two_partitions_or_two_partitioned_tables_need_not_take_turns() {
 type Case = (&'static str, fn() -> Relation, &'static [Form]);
 
 #[test]
+#[allow(clippy::too_many_lines, reason = "one table")]
 fn a_table_has_the_forms_that_mean_the_same() {
     const ALL: &[Form] = &[Form::Copy, Form::Update, Form::Delete];
     const CASES: &[Case] = &[

@@ -25,6 +25,7 @@ pub(super) struct MapperOutlet {
     /// What there was no room for yet, oldest first.
     waiting: VecDeque<MapperOutput>,
     /// Records behind that.
+    #[allow(clippy::vec_box, reason = "the engine takes each record in its box")]
     ready: Vec<Box<Record>>,
 }
 

@@ -186,7 +186,8 @@ impl TriggerWatcher {
             }
             versions.insert(oid, version);
         }
-        let is_sent = "has_table_privilege(oid, 'TRIGGER') AND true IN (SELECT walbraid.publications_of(oid))";
+        let is_sent = "has_table_privilege(oid, 'TRIGGER') \
+                       AND true IN (SELECT walbraid.publications_of(oid))";
         let select = format!(
             "SELECT oid, oid::regclass::text, repair
              FROM (SELECT oid FROM unnest($1::oid[], $2::boolean[]) t (oid, is_received)

@@ -555,8 +555,10 @@ mod tests {
     fn a_delta_without_its_base_requests_one_whole_inventory() {
         let mut old = Inventory::default();
         for oid in 1..=20 {
-            let mut member = Member::default();
-            member.oid = oid;
+            let member = Member {
+                oid,
+                ..Member::default()
+            };
             old.members.push(member);
         }
         let mut next = old.clone();

@@ -95,9 +95,11 @@ mod tests {
 
     #[test]
     fn only_a_move_of_all_tables_from_a_mapped_schema_to_a_new_one_is_refused() {
-        let mut replication = ReplicationSettings::default();
-        replication.schema_map = SchemaMap::parse(&["public=billing", "old=archive"]).unwrap();
-        replication.exclude_tables = vec![Pattern::of_tables("excluded.*").unwrap()];
+        let replication = ReplicationSettings {
+            schema_map: SchemaMap::parse(&["public=billing", "old=archive"]).unwrap(),
+            exclude_tables: vec![Pattern::of_tables("excluded.*").unwrap()],
+            ..ReplicationSettings::default()
+        };
         let baseline = Baseline {
             inventory: create_inventory(["billing", "billing", "audit"]),
             ..Baseline::default()

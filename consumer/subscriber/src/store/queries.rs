@@ -9,8 +9,6 @@ use tokio_postgres::types::PgLsn;
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::Lsn;
 
-use crate::database::fence::LOCK_CLASS;
-
 /// A lane's stored position. A field is `None` if nothing has been stored for it yet.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredPosition {

@@ -4,6 +4,7 @@
 use super::*;
 
 #[test]
+#[allow(clippy::too_many_lines, reason = "one table")]
 fn values_become_those_of_debezium() {
     let fixed = numeric_modifier(10, 2);
     let cases = [

@@ -49,13 +49,17 @@ fn accepts_row(
     row: &[&str],
     catalog: &[&str],
 ) -> bool {
-    let mut facts = TableFacts::default();
-    facts.oid = oid;
-    facts.is_known = true;
+    let mut facts = TableFacts {
+        oid,
+        is_known: true,
+        ..TableFacts::default()
+    };
     for (number, name) in (1..).zip(catalog).filter(|(_, name)| row.contains(*name)) {
-        let mut column = ColumnFacts::default();
-        column.name = (*name).to_owned();
-        column.number = Some(number);
+        let column = ColumnFacts {
+            name: (*name).to_owned(),
+            number: Some(number),
+            ..ColumnFacts::default()
+        };
         facts.columns.push(column);
     }
     let table = define_table(table, row);

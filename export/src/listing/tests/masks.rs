@@ -219,9 +219,11 @@ fn a_generated_column_is_recognized_under_its_former_name() {
     add_mask(&mut export, "public.t.v");
     let mut facts = TableFacts::default();
     for (number, name) in [(1, "id"), (3, "v"), (4, "renamed")] {
-        let mut one = ColumnFacts::default();
-        one.name = name.to_owned();
-        one.number = Some(number);
+        let one = ColumnFacts {
+            name: name.to_owned(),
+            number: Some(number),
+            ..ColumnFacts::default()
+        };
         facts.columns.push(one);
     }
     facts.columns[2].generated_from.push("v".to_owned());
@@ -250,10 +252,12 @@ fn a_dropped_column_that_may_have_been_generated_needs_a_decision() {
         ("later column", "#t.v", "id v g", vec![4], false),
     ] {
         let table = define_table("t", &["id", "v", "g"]);
-        let mut facts = TableFacts::default();
-        facts.oid = OID;
-        facts.is_known = !kept.is_empty();
-        facts.dropped_numbers = dropped;
+        let mut facts = TableFacts {
+            oid: OID,
+            is_known: !kept.is_empty(),
+            dropped_numbers: dropped,
+            ..TableFacts::default()
+        };
         for (number, column) in (1..).zip(&table.columns) {
             if kept.split(' ').any(|name| name == column.name) {
                 let mut one = ColumnFacts::default();

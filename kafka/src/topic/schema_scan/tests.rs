@@ -64,8 +64,10 @@ fn build_copy(oid: u32) -> (WantedSchema, Vec<(String, Vec<u8>)>) {
         identity: Identity::Full,
         columns: Vec::new(),
     };
-    let mut facts = TableFacts::default();
-    facts.oid = oid;
+    let facts = TableFacts {
+        oid,
+        ..TableFacts::default()
+    };
     let text = table.to_avro_with_facts(&facts);
     let wanted = WantedSchema {
         fingerprint: table.fingerprint(),

@@ -76,6 +76,7 @@ fn commit() -> Message<'static> {
 }
 
 /// Feeds the change; gives the line that it must be read back as.
+#[allow(clippy::too_many_lines, reason = "one table")]
 fn make(stream: &mut Stream, change: &Make) -> String {
     let hex = |size: usize| format!("\\x{}", "ab".repeat(size));
     let tuple =

@@ -36,24 +36,29 @@ fn names(list: &str) -> Vec<String> {
 fn catalog() -> HashMap<u32, TableKeys> {
     let mut catalog: HashMap<u32, TableKeys> = HashMap::new();
     for (parent, child, columns) in [(1, 2, "other"), (3, 4, "tenant other")] {
-        let mut key = ForeignKey::default();
-        key.parent = ("public".into(), TABLES[parent].0.into());
-        key.parent_columns = names(TABLES[parent].1);
-        key.columns = names(columns);
+        let key = ForeignKey {
+            parent: ("public".into(), TABLES[parent].0.into()),
+            parent_columns: names(TABLES[parent].1),
+            columns: names(columns),
+            ..ForeignKey::default()
+        };
         catalog.entry(parent as u32).or_default().referenced = vec![key.clone()];
         catalog.entry(child).or_default().references = vec![key];
     }
-    let mut unique = UniqueKey::default();
-    unique.columns = names("other");
+    let unique = UniqueKey {
+        columns: names("other"),
+        ..UniqueKey::default()
+    };
     catalog.entry(5).or_default().unique = vec![unique];
     catalog
 }
 
 fn rules() -> Rules {
-    let mut rules = Rules::default();
-    rules.key = "tenant".into();
-    rules.table_keys = [("public.span".into(), "other".into())].into();
-    rules
+    Rules {
+        key: "tenant".into(),
+        table_keys: [("public.span".into(), "other".into())].into(),
+        ..Rules::default()
+    }
 }
 
 fn layout() -> Layout {

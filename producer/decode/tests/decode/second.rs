@@ -14,6 +14,7 @@ use crate::golden::captures;
 const EPOCH_US: i64 = 946_684_800_000_000;
 
 /// What the other decoder read, as the line that ours gives for the same message.
+#[allow(clippy::too_many_lines, reason = "one table")]
 pub(crate) fn describe_other(read: &StreamingReplicationMessage) -> String {
     let xid_before = read.xid;
     match &read.message {
@@ -125,6 +126,7 @@ pub(crate) fn describe_other(read: &StreamingReplicationMessage) -> String {
     }
 }
 
+#[allow(clippy::too_many_lines, reason = "one table")]
 fn frame(message: &Other) -> Message<'_> {
     let prepare = |prepare_lsn: &u64, end_lsn: &u64, timestamp: &i64, xid: &u32, gid| Prepare {
         prepare_lsn: Lsn(*prepare_lsn),

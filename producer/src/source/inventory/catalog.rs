@@ -243,11 +243,12 @@ pub(super) async fn read_standby_xmin(settings: &Publisher) -> Result<Option<Str
 }
 
 async fn publication(sql: &Sql, row: &Row) -> Result<CatalogPublication, Error> {
-    let mut summary = inventory::Publication::default();
-    summary.oid = row.try_get(0)?;
-    summary.name = row.try_get(1)?;
-    summary.settings = fingerprint::of(row.try_get(2)?);
-    summary.xid = row.try_get(3)?;
+    let summary = inventory::Publication {
+        oid: row.try_get(0)?,
+        name: row.try_get(1)?,
+        settings: fingerprint::of(row.try_get(2)?),
+        xid: row.try_get(3)?,
+    };
     let tables = match sql.server_version().major {
         15.. => {
             "prrelid, pg_get_expr(prqual, prrelid) from pg_publication_rel l where prpubid = $1"

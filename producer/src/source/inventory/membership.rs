@@ -39,11 +39,13 @@ pub(super) fn of(
         .flat_map(|one| routes(one, &lineage))
         .collect();
     let target = routes.iter().map(|route| route.target).max()?;
-    let mut member = Member::default();
-    member.oid = table.oid;
-    member.table = table.name.clone();
-    member.root = (target > 0).then(|| lineage[target].name.clone());
-    member.root_oid = (target > 0).then(|| lineage[target].oid);
+    let mut member = Member {
+        oid: table.oid,
+        table: table.name.clone(),
+        root: (target > 0).then(|| lineage[target].name.clone()),
+        root_oid: (target > 0).then(|| lineage[target].oid),
+        ..Member::default()
+    };
     (member.last_column, member.added_key) = (table.last_column, table.added_key);
     member.file = table.file;
     member.definition = definition(&routes, target, lineage[target]);

@@ -21,7 +21,7 @@ const KEY: &str = "SELECT key FROM walbraid_ddl.secret";
 async fn set_up_as_0_2_0(bed: &Bed) -> Pipeline {
     bed.both(TABLE).await;
     let pipeline = bed.set_up(&replicating(bed)).await;
-    let path = root().join("cli/tests/compatibility/b9a24964/capture.sql");
+    let path = root().join("cli/tests/upgrade/0.2.0/capture.sql");
     let publisher = bed.publisher().await;
     publisher
         .run(

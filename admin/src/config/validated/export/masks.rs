@@ -40,14 +40,16 @@ pub(super) fn read_masks(check: &mut ConfigValidator) -> MaskSettings {
             .into_iter()
             .map(|(pattern, length)| (pattern, MaskKind::Truncated(length))),
     );
-    let mut masks = MaskSettings::default();
-    masks.columns = Vec::from_iter(all.map(|(columns, kind)| ColumnMask { columns, kind }));
-    masks.algorithm = match check.text("export.hash_algorithm").as_str() {
-        "sha512" => HashAlgorithm::Sha512,
-        "md5" => HashAlgorithm::Md5,
-        _ => HashAlgorithm::Sha256,
+    let mut masks = MaskSettings {
+        columns: Vec::from_iter(all.map(|(columns, kind)| ColumnMask { columns, kind })),
+        algorithm: match check.text("export.hash_algorithm").as_str() {
+            "sha512" => HashAlgorithm::Sha512,
+            "md5" => HashAlgorithm::Md5,
+            _ => HashAlgorithm::Sha256,
+        },
+        hashes_serialization: check.number::<i64>("export.hash_version") == 1,
+        ..MaskSettings::default()
     };
-    masks.hashes_serialization = check.number::<i64>("export.hash_version") == 1;
     if let Some(salt) = secret(check, SALT) {
         // A failure is reported only where the salt is used, so the producer's host needs no file.
         masks.salt = salt.read();

@@ -128,9 +128,11 @@ mod tests {
     fn parse_lineage(text: &str) -> RelationList {
         let parse = |(oid, words): (Oid, &str)| {
             let has = |word| words.split(' ').any(|one| one == word);
-            let mut member = ExtensionTable::default();
-            member.is_scheduler = has("cron");
-            member.user_rows = has("config").then(String::new);
+            let member = ExtensionTable {
+                is_scheduler: has("cron"),
+                user_rows: has("config").then(String::new),
+                ..ExtensionTable::default()
+            };
             let table = StoredRelation {
                 oid,
                 parents: vec![oid - 1],

@@ -42,7 +42,7 @@ SELECT pg_replication_origin_create('walbraid_50000_released_reverse_ffb4aa6e-51
 CREATE TEMPORARY TABLE dumped (relation oid, restored regclass);
 INSERT INTO dumped VALUES (16400, 'public.item');
 
-\ir ../../72e94695/in-place.sql
+\ir ../../0.4.0/in-place.sql
 
 \ir ../in-place.sql
 

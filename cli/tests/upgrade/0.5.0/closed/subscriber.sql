@@ -40,7 +40,7 @@ RESET session_replication_role;
 CREATE TEMPORARY TABLE dumped (relation oid, restored regclass);
 INSERT INTO dumped VALUES (17952, 'public.item');
 
-\ir ../../72e94695/in-place.sql
+\ir ../../0.4.0/in-place.sql
 
 \ir ../in-place.sql
 

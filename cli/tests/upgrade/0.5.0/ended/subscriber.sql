@@ -34,7 +34,7 @@ RESET session_replication_role;
 CREATE TEMPORARY TABLE dumped (relation oid, restored regclass);
 INSERT INTO dumped VALUES (16384, 'public.item');
 
-\ir ../../72e94695/in-place.sql
+\ir ../../0.4.0/in-place.sql
 
 \ir ../in-place.sql
 

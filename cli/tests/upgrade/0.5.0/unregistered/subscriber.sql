@@ -137,7 +137,7 @@ INSERT INTO dumped VALUES (20413, 'public."null"');
 INSERT INTO dumped VALUES (20420, 'public.record');
 INSERT INTO dumped VALUES (20425, 'public.empty');
 
-\ir ../../72e94695/in-place.sql
+\ir ../../0.4.0/in-place.sql
 
 \ir ../in-place.sql
 

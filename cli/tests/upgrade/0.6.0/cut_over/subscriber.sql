@@ -32,9 +32,9 @@ INSERT INTO dumped VALUES (16384, 'public.item');
 
 \ir ../in-place.sql
 
-\ir ../../72e94695/in-place.sql
+\ir ../../0.4.0/in-place.sql
 
-\ir ../../d515e7d3/in-place.sql
+\ir ../../0.5.0/in-place.sql
 
 DO $$ BEGIN WHILE pg_current_wal_lsn() < '0/1A09E80' LOOP
     PERFORM pg_create_restore_point('filler'), pg_switch_wal();

@@ -90,10 +90,10 @@ impl Guards {
                 units.saturating_sub(1)
             };
         }
+        // An open unit is too large to risk a rerun at its end.
         self.defers_check = !self.examines
             && self.row_check_units == 0
             && self.sources.len() == 1
-            // An open unit is too large to risk a rerun at its end.
             && !unit.is_open();
         self.unchecked.clear();
     }

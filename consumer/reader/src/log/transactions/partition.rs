@@ -192,9 +192,10 @@ impl PartitionReader {
 
 /// The layout of a record without lane information.
 pub(super) fn single_lane() -> Layout {
-    let mut layout = Layout::default();
-    layout.lanes = 1;
-    layout
+    Layout {
+        lanes: 1,
+        ..Layout::default()
+    }
 }
 
 /// Returns `None` for the record of another application.

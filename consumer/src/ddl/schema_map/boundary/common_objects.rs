@@ -24,8 +24,9 @@ static USERS: LazyLock<String> =
 
 const SHARING: &str = "The streams share each schema that has no entry in \"subscriber.schemas\"";
 
-const REMEDY: &str = "If the change suits all streams, make it on the subscriber yourself. Otherwise set this stream up again, after you have given the schema an \
-    entry in \"subscriber.schemas\" or renamed it on the publisher.";
+const REMEDY: &str = "If the change suits all streams, make it on the subscriber yourself. \
+    Otherwise set this stream up again, after you have given the schema an entry in \
+    \"subscriber.schemas\" or renamed it on the publisher.";
 
 /// Why an object of the subscriber is not one stream's to change.
 enum ObjectClaim {
