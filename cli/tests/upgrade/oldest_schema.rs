@@ -40,7 +40,8 @@ async fn promote_beside_dump(bed: Bed) {
     assert!(refusal.stderr.contains("walbraid setup"), "{refusal:?}");
     assert_eq!(subscriber.value(VERSION).await, "3");
 
-    let promoted = pipeline.run(&["promote", "--force", "--yes"]).await;
+    let promote = ["promote", "--force", "--rollback-prepared=stays"];
+    let promoted = pipeline.run(&promote).await;
     let log = promoted.expect(0).stderr;
     assert!(
         log.contains("(\"pg_dump\"), so that the promotion"),

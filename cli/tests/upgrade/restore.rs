@@ -232,7 +232,9 @@ pub(crate) fn configure_restored(bed: &Bed) -> Config {
 
 pub(crate) async fn connect(url: &str) -> Sql {
     let options = ConnectOptions::parse(url, &Environment::empty()).unwrap();
-    walbraid_wire::sql(&options, &[]).await.unwrap()
+    // A switch may have closed the database.
+    let writable = [("default_transaction_read_only", "off")];
+    walbraid_wire::sql(&options, &writable).await.unwrap()
 }
 
 /// Upgrades schema `walbraid` in the databases that have it, as a command that writes does.

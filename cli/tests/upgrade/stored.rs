@@ -11,7 +11,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::restore::{
     json_lines, renamed_lines, restore_offsets, restore_records, restore_schemas,
-    restore_subscriber, side_topic,
+    restore_subscriber, side_topic, upgrade_schemas,
 };
 use crate::{V0_1_SCHEMA_3, V0_1_SCHEMA_4};
 
@@ -127,6 +127,7 @@ async fn resume_schema_4(bed: &Bed, subscriber: &Session, order: &str) {
         let report: Value = serde_json::from_str(&command(&["conflicts", "--json"]).await).unwrap();
         report["conflicts"].as_array().unwrap().clone()
     };
+    upgrade_schemas(bed).await;
     let stored_conflicts = conflicts().await;
 
     let mut consumer = Process::start(&config, &["consume", "--set", "stream=released"]);

@@ -13,7 +13,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 use crate::V0_2;
 use crate::capture::replicate_ddl_and_sequences;
 use crate::offered::json;
-use crate::restore::configure_restored;
+use crate::restore::{configure_restored, upgrade_schemas};
 use crate::restore_export::{assert_exported, restore_stream_with_export, state_topic};
 
 /// The backlog rewrites this table, for which an exporter may mark it.
@@ -70,6 +70,7 @@ async fn a_released_stream_with_ddl_sequences_and_an_export_in_mid_copy_is_resum
         "version 5, 3 items, ticket 10"
     );
     assert_eq!(subscriber.value(REPORTS).await, "COMMENT");
+    upgrade_schemas(&bed).await;
     let in_mid_copy = "item null, obsolete null, price 3, stock 0";
     assert_eq!(describe_export(&pipeline).await, in_mid_copy);
 

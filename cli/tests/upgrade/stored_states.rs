@@ -13,7 +13,7 @@ use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::offered::{assert_fields, json};
-use crate::restore::{configure_restored, restore_chunks, restore_stream};
+use crate::restore::{configure_restored, restore_chunks, restore_stream, upgrade_schemas};
 use crate::restore_export::{assert_exported, restore_stream_with_export, state_topic};
 use crate::{Release, V0_3};
 
@@ -56,6 +56,7 @@ async fn a_released_stream_with_a_stop_drift_an_index_build_and_a_marked_export_
     let bed = Bed::on(Stack::with_empty_registry().await).await;
     create_schema(&bed).await;
     restore_stream_with_export(STOPPED, &bed, 1).await;
+    upgrade_schemas(&bed).await;
     let mut pipeline = bed.not_set_up(&configure_stopped(&bed));
     let status = assert_concluded(STOPPED, &pipeline, "status").await;
     assert_fields(STOPPED, "status", &status);

@@ -154,7 +154,7 @@ fn engine(changes: &[Change], target: &Target) -> f64 {
             .map(|number| record(number, changes, target))
             .collect();
         let position = Position::start(Incarnation::default(), START);
-        let mut engine = Engine::new(Config::default(), position);
+        let mut engine = Engine::new(Config::sample(), position);
         let mut actions = Vec::new();
         engine.handle(0, Event::ReadFrom(Start::LogStart), &mut actions);
         for record in opening() {

@@ -9,10 +9,10 @@ use walbraid_schemas::sql::pattern::{Pattern, matches_glob};
 pub(crate) use self::flatten::EnvelopeField;
 pub use self::flatten::{AddedField, FlatDeletes, FlattenSettings};
 
-/// The settings that shape events. The defaults are Debezium's, except for `unknown_types`.
+/// The settings that shape events. `Default` gives empty values, not the keys' defaults.
 ///
 /// Parse the column patterns with [`Pattern::of_columns`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventSettings {
     /// `export.topic_prefix`: the first part of each topic's name, and `source.name`.
     pub topic_prefix: String,
@@ -23,14 +23,14 @@ pub struct EventSettings {
     /// `export.unknown_types`: what to do with a column whose type Debezium does not support.
     pub unknown_types: UnknownTypeMode,
     /// `export.transaction_metadata`: whether to fill each event's `transaction` block, and to
-    /// write BEGIN and END events to `<prefix>.transaction`. Default: false.
+    /// write BEGIN and END events to `<prefix>.transaction`.
     pub has_transaction_metadata: bool,
-    /// `export.truncates`: whether TRUNCATE gives an event. Default: false.
+    /// `export.truncates`: whether TRUNCATE gives an event.
     pub has_truncates: bool,
-    /// `export.tombstones`: whether a tombstone follows each delete. Default: true.
+    /// `export.tombstones`: whether a tombstone follows each delete.
     pub has_tombstones: bool,
     /// `export.flatten`: whether a value is the new row alone, and a delete only a tombstone, as
-    /// with Debezium's `ExtractNewRecordState`. Default: false.
+    /// with Debezium's `ExtractNewRecordState`.
     pub is_flattened: bool,
     /// `export.include_columns`: a table that one of these patterns matches keeps only the matching
     /// columns in its values. Other tables keep all columns. Keys are not affected.
@@ -45,7 +45,7 @@ pub struct EventSettings {
     pub text_columns: Vec<Pattern>,
     /// `export.name_adjustment`: how characters that Avro does not allow in a name are written.
     pub name_adjustment: NameAdjustment,
-    /// `export.json_schemas`: whether JSON has `schema` and `payload`. Default: true.
+    /// `export.json_schemas`: whether JSON has `schema` and `payload`.
     pub has_json_schemas: bool,
     /// `export.times`: the representation of `date`, `time` and `timestamp`.
     pub times: TimeMode,
@@ -97,39 +97,6 @@ pub struct TopicRoute {
     pub tables: Pattern,
     /// The topic's whole name, in which variables can stand for the table's names.
     pub topic: String,
-}
-
-impl Default for EventSettings {
-    fn default() -> Self {
-        Self {
-            topic_prefix: String::new(),
-            format: EventFormat::default(),
-            decimals: DecimalMode::default(),
-            unknown_types: UnknownTypeMode::default(),
-            has_transaction_metadata: false,
-            has_truncates: false,
-            has_tombstones: true,
-            is_flattened: false,
-            include_columns: Vec::new(),
-            exclude_columns: Vec::new(),
-            key_columns: Vec::new(),
-            text_columns: Vec::new(),
-            name_adjustment: NameAdjustment::default(),
-            has_json_schemas: true,
-            times: TimeMode::default(),
-            has_interval_strings: false,
-            binary: BinaryMode::default(),
-            toast_placeholder: "__debezium_unavailable_value".to_owned(),
-            masks: MaskSettings::default(),
-            routes: Vec::new(),
-            route_key_field: "__dbz__physicalTableIdentifier".to_owned(),
-            outbox: OutboxSettings::default(),
-            message_prefixes: Vec::new(),
-            route_keys: RouteKeys::default(),
-            flatten: FlattenSettings::default(),
-            has_change_positions: false,
-        }
-    }
 }
 
 impl EventSettings {
@@ -316,8 +283,8 @@ pub enum HashAlgorithm {
 /// Stands for the routing value in [`OutboxSettings::topic`].
 pub const ROUTE_VARIABLE: &str = "{route}";
 
-/// The `export.outbox_*` keys. The defaults are Debezium's.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The `export.outbox_*` keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OutboxSettings {
     /// The outbox tables.
     pub tables: Vec<Pattern>,
@@ -341,23 +308,6 @@ pub struct OutboxSettings {
     pub payload: OutboxPayload,
 }
 
-impl Default for OutboxSettings {
-    fn default() -> Self {
-        Self {
-            tables: Vec::new(),
-            takes_messages: false,
-            topic: format!("outbox.event.{ROUTE_VARIABLE}"),
-            id_column: "id".to_owned(),
-            key_column: "aggregateid".to_owned(),
-            route_column: "aggregatetype".to_owned(),
-            payload_column: "payload".to_owned(),
-            headers: Vec::new(),
-            has_raw_key: false,
-            payload: OutboxPayload::Field,
-        }
-    }
-}
-
 impl OutboxSettings {
     /// Whether this is an outbox table.
     pub fn includes_table(&self, schema: &str, table: &str) -> bool {
@@ -377,9 +327,10 @@ impl OutboxSettings {
 }
 
 /// The form of an outbox record's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OutboxPayload {
     /// The column's field, in the export's format.
+    #[default]
     Field,
     /// The same, but a JSON object becomes a struct.
     Expanded,

@@ -25,11 +25,31 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Carrier, Column, Identity, Lsn, Stop, Table, row};
 
 use crate::buffer::KafkaEvent;
+use crate::settings::OutboxSettings;
 use crate::*;
 
 /// Stand-ins for the values that have no text.
 const NULL: &str = "<null>";
 const UNCHANGED: &str = "<unchanged>";
+
+/// The settings of an unconfigured Debezium connector.
+fn build_settings() -> EventSettings {
+    EventSettings {
+        has_tombstones: true,
+        has_json_schemas: true,
+        toast_placeholder: "__debezium_unavailable_value".to_owned(),
+        route_key_field: "__dbz__physicalTableIdentifier".to_owned(),
+        outbox: OutboxSettings {
+            topic: format!("outbox.event.{ROUTE_VARIABLE}"),
+            id_column: "id".to_owned(),
+            key_column: "aggregateid".to_owned(),
+            route_column: "aggregatetype".to_owned(),
+            payload_column: "payload".to_owned(),
+            ..OutboxSettings::default()
+        },
+        ..EventSettings::default()
+    }
+}
 const NOT_SENT: &str = "<not sent>";
 
 /// A table `public.t` whose first column is the primary key `id`.
@@ -54,7 +74,7 @@ impl TableCase {
             }),
             settings: EventSettings {
                 topic_prefix: "p".into(),
-                ..EventSettings::default()
+                ..build_settings()
             },
         }
         .with_column("id", "int4", -1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use walbraid_debezium::EventSettings;
+use walbraid_debezium::{EventSettings, ROUTE_VARIABLE};
 use walbraid_kafka::topic::TopicConfig;
 use walbraid_schemas::table_sync::settings::SnapshotSettings;
 
@@ -21,7 +21,7 @@ pub(crate) fn build_config() -> ExportConfig {
         snapshot: SnapshotSettings::default(),
         shutdown_timeout_ms: 0,
         producer_properties: BTreeMap::new(),
-        events: EventSettings::default(),
+        events: build_events(),
         include_tables: Vec::new(),
         exclude_tables: Vec::new(),
         wants_whole_rows: None,
@@ -38,4 +38,20 @@ pub(crate) fn build_config() -> ExportConfig {
         routed_topics_max: 100,
         has_subscriber: false,
     }
+}
+
+fn build_events() -> EventSettings {
+    let mut events = EventSettings {
+        has_tombstones: true,
+        has_json_schemas: true,
+        toast_placeholder: "__debezium_unavailable_value".to_owned(),
+        route_key_field: "__dbz__physicalTableIdentifier".to_owned(),
+        ..EventSettings::default()
+    };
+    events.outbox.topic = format!("outbox.event.{ROUTE_VARIABLE}");
+    events.outbox.id_column = "id".to_owned();
+    events.outbox.key_column = "aggregateid".to_owned();
+    events.outbox.route_column = "aggregatetype".to_owned();
+    events.outbox.payload_column = "payload".to_owned();
+    events
 }

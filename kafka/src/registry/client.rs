@@ -439,6 +439,7 @@ mod tests {
         let config = RegistryConfig {
             urls: vec![url.to_owned()],
             context: context.map(Into::into),
+            timeout_ms: 10_000,
             ..RegistryConfig::default()
         };
         RegistryClient::new(&config, "t").unwrap()

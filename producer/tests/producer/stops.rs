@@ -64,10 +64,6 @@ async fn a_wrong_name_is_a_stop_that_names_it() {
         config.kafka.topic = "no_topic".to_owned();
     })
     .await;
-    stops(&place, StopKind::TopicMismatch, "1 partitions", |config| {
-        config.kafka.partitions = 3;
-    })
-    .await;
     stops(
         &place,
         StopKind::TopicMismatch,

@@ -5,9 +5,9 @@ use crate::text::{check, require_paths};
 
 const CHECKED: [&str; 2] = ["admin/", "consumer/"];
 
-/// The released functions that return the publisher's names without the type `OnPublisher`, each
+/// The functions that return the publisher's names without the type `OnPublisher`, each
 /// with the files that wrap its result or need those names.
-const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
+const UNTYPED_ENTRIES: [(&str, &[&str]); 5] = [
     (
         ".push_update(",
         &[
@@ -27,12 +27,12 @@ const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
             "consumer/src/intake/sequence_writer.rs",
         ],
     ),
-    (" Tables::new(", &[]),
     (
         "TransactionReader::open(",
         &[
             "admin/src/command/cutover/writes/topic.rs",
             "admin/src/command/promote/history.rs",
+            "admin/src/schema/ddl/pending.rs",
         ],
     ),
 ];

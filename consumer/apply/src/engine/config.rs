@@ -42,8 +42,9 @@ pub struct Config {
     pub back_off: BackOff,
 }
 
-impl Default for Config {
-    fn default() -> Self {
+impl Config {
+    /// Settings for tests and benchmarks of the engine alone. The product never uses them.
+    pub fn sample() -> Self {
         const MIB: usize = 1 << 20;
         Self {
             stream: String::new(),

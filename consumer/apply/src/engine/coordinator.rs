@@ -251,7 +251,7 @@ mod tests {
             claim_offset: -1,
             options_hash: None,
         };
-        let mut engine = Engine::new(Config::default(), start);
+        let mut engine = Engine::new(Config::sample(), start);
         let unit = Arc::new(Unit {
             id: UnitId(1),
             transactions: Vec::new(),

@@ -277,7 +277,7 @@ pub(crate) fn take_over(actions: &[Action]) -> Option<TakeOver> {
 pub(crate) fn config() -> Config {
     let mut config = Config {
         stream: "shop".to_owned(),
-        ..Config::default()
+        ..Config::sample()
     };
     config.in_flight.units_max = 2;
     config.back_off = BackOff {

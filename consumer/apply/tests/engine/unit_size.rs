@@ -18,7 +18,7 @@ use crate::tables;
 
 /// The largest unit of a subscriber that commits at once.
 fn largest_unit(lag_us: i64, interval_ms: u64) -> usize {
-    let mut lane = Lane::new(Config::default());
+    let mut lane = Lane::new(Config::sample());
     lane.engine
         .set_time(0, part(110, 0, true).commit_time_us + lag_us);
     let mut sizes = Vec::new();
@@ -48,7 +48,7 @@ fn a_unit_waits_to_fill_only_with_both_lag_and_a_high_rate() {
 fn a_cheap_first_transaction_queues_little_work_for_a_single_worker() {
     let mut lane = Lane::new(Config {
         workers: Workers::Auto { most: 8 },
-        ..Config::default()
+        ..Config::sample()
     });
     for _ in 0..2_000 {
         lane.transaction();
@@ -65,7 +65,7 @@ fn a_distant_subscriber_has_more_work_on_its_way() {
     let count_queued = |is_distant| {
         let mut lane = Lane::new(Config {
             workers: Workers::Auto { most: 8 },
-            ..Config::default()
+            ..Config::sample()
         });
         lane.engine.set_distant(is_distant);
         for _ in 0..2_000 {
@@ -84,7 +84,7 @@ fn a_distant_subscriber_has_more_work_on_its_way() {
 fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<u64>, usize) {
     let mut config = Config {
         workers: Workers::Auto { most: 8 },
-        ..Config::default()
+        ..Config::sample()
     };
     // A full unit of the largest rows must fit.
     config.group.bytes_max = 4 << 20;
@@ -160,7 +160,7 @@ fn many_tables_enlarge_a_unit_up_to_half_of_the_workers_queue() {
     const ROW_BYTES: usize = 2_048;
     for (table_count, is_distant, expected_mib) in [(8, false, 1), (600, false, 4), (600, true, 1)]
     {
-        let mut config = Config::default();
+        let mut config = Config::sample();
         config.group.transactions_max = 12_000;
         let mut lane = fill_backlog(config, ROW_BYTES, table_count);
         lane.engine.set_distant(is_distant);
@@ -177,7 +177,7 @@ fn many_tables_enlarge_a_unit_up_to_half_of_the_workers_queue() {
 fn rows_that_are_slow_only_alone_get_larger_units_and_no_worker() {
     let mut lane = Lane::new(Config {
         workers: Workers::Auto { most: 8 },
-        ..Config::default()
+        ..Config::sample()
     });
     let target = mapped();
     for _ in 0..4_000 {

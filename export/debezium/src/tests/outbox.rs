@@ -10,7 +10,7 @@ fn route(payload: &str, format: EventFormat) -> OutboxRecord {
     let settings = EventSettings {
         format,
         has_json_schemas: false,
-        ..EventSettings::default()
+        ..build_settings()
     };
     route_message(format!(r#"{{"payload": {payload}}}"#).as_bytes(), &settings)
 }

@@ -190,7 +190,7 @@ fn a_message_and_a_row_give_an_aggregate_the_same_key() {
 
 #[test]
 fn a_payload_becomes_a_union_if_its_subject_has_one() {
-    let settings = EventSettings::default();
+    let settings = build_settings();
     let mut value = route_message(br#"{"payload": {"a": 1}}"#, &settings).value;
     let record = value.schema.clone().unwrap();
     let (union, text) = (format!(r#"["null",{record}]"#), r#"["null","string"]"#);

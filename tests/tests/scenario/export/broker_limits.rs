@@ -1,6 +1,8 @@
 //! A broker's quota, retention and compression slow a stream down, or are named.
 
 mod long {
+    use std::time::Duration;
+
     use rdkafka::Message;
     use serde_json::Value;
     use walbraid_tests::bed::{Bed, Pipeline};
@@ -10,7 +12,7 @@ mod long {
     use walbraid_tests::soak;
     use walbraid_tests::topic::Topic;
     use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::{PATIENCE, moment, until};
 
     use super::super::{
         CommittedReader, TABLE, alone, events, read_more, start, status, topic, wait,
@@ -135,11 +137,13 @@ mod long {
         })
         .await;
         let reader = CommittedReader::open(&table);
-        // The exporter is paused during each `status`, which makes its only chunk slow.
+        // The exporter is paused most of the time, which makes its only chunk slow.
+        exporter.pause();
         until("rows are committed", PATIENCE, async || {
-            exporter.pause();
             status(&pipeline).await;
             exporter.resume();
+            moment(Duration::from_millis(100)).await;
+            exporter.pause();
             (reader.find_stable_offset() > 0).then_some(())
         })
         .await;

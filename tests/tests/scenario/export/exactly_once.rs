@@ -271,14 +271,17 @@ mod long {
             .await;
         let is_writing = async || (table.written(1).await > before + 100).then_some(());
         until("the transaction is being written", PATIENCE, is_writing).await;
+        exporter.pause();
         let reader = CommittedReader::open(&table);
         let is_split = async || {
-            exporter.pause();
-            moment(Duration::from_millis(300)).await;
+            moment(Duration::from_millis(200)).await;
             exporter.resume();
+            moment(Duration::from_millis(40)).await;
+            exporter.pause();
             (reader.find_stable_offset() > before + 100).then_some(())
         };
         until("a part is committed", PATIENCE, is_split).await;
+        exporter.resume();
         exporter
             .wait_for_log(event("export_transaction_split"))
             .await;
