@@ -1,6 +1,7 @@
 //! The commands that end a stream work on the oldest schema `walbraid`, also beside a backup.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
@@ -56,11 +57,18 @@ async fn promote_beside_dump(bed: Bed) {
 async fn tear_down_beside_dump(bed: Bed) {
     let dump = restore_beside_dump(&bed).await;
     let mut config = configure_restored(&bed);
-    config.text("publisher", "url", &bed.publisher_url);
+    config.text("publisher", "url", &bed.publisher_url).text(
+        "publisher",
+        "publication",
+        "released",
+    );
     let config = bed.write(&config, "walbraid");
 
-    let mut teardown = Process::start(&config, &["teardown", "--yes"]);
-    teardown.expect_in_log("waits for session");
+    let mut teardown = Process::start(&config, &["teardown", "--without-slot", "--yes"]);
+    teardown
+        .expect_in_log("waits for session")
+        .expect_in_log(event("changes_not_applied"))
+        .expect_in_log(event("slot_not_removed"));
     teardown.wait_for_log("waits for session").await;
     dump.run("SELECT count(*) FROM walbraid.streams; COMMIT")
         .await;

@@ -4,13 +4,13 @@
 //! talks to the subscriber, and reports the results.
 //!
 //! - **The engine** ([`engine::Engine`]) groups records into units, assigns them to workers and
-//!   orders their commits. It decides which errors are final ([`rule`]) and which offset may be
-//!   committed ([`frontier`]).
-//! - **The statements** ([`statement`]) turn one change into SQL text and parameters, through the
-//!   mapping ([`mapping`]) of the publisher's table to the subscriber's relation ([`relation`]).
+//!   orders their commits. It decides which errors are final (`retry_rule`) and which offset may be
+//!   committed (`frontier`).
+//! - **The statements** (`statement`) turn one change into SQL text and parameters, through the
+//!   mapping ([`mapping`]) of the publisher's table to the subscriber's relation (`relation`).
 //!
 //! A [`worker`] connects the two: it receives units, and gets the statement for each change from
-//! [`binding::Builder`].
+//! `binding::Builder`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -3,13 +3,13 @@
 //! The crate is pure: it takes bytes, returns events and parts, and uses no socket, clock or Kafka
 //! client. It has four layers, and each can be used alone:
 //!
-//! 1. [`message`] parses and builds single pgoutput messages. It either consumes every byte of a
+//! 1. `pgoutput` parses and builds single messages. It either consumes every byte of a
 //!    message or returns an error with the message type, the field and the LSN.
 //! 2. [`decoder`] reads messages in the order in which one walsender sends them. It tracks
 //!    relations, type names and whether a stream block is open.
 //! 3. [`assembler`] turns messages into the events of whole transactions (begin, changes, commit)
 //!    without buffering a transaction. If changes arrive before their outcome is known, it tells
-//!    the caller what to store ([`kept`]), and takes that back once the outcome is known.
+//!    the caller what to store (`kept`), and takes that back once the outcome is known.
 //! 4. [`encoder`] turns events into [`walbraid_schemas::Part`]s that fit in records of a given
 //!    size.
 //!

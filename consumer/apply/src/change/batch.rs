@@ -13,7 +13,7 @@
 //!   says how many rows it changed: fewer than it was given means that some were not found.
 //!
 //! Where one statement for many rows could mean something else than one for each, a table never
-//! has one ([`Allowed`]):
+//! has one (`Allowed`):
 //!
 //! - a trigger that fires (it would see other rows; one for a statement fires once), row level
 //!   security (COPY refuses it), a foreign table among the partitions;

@@ -4,7 +4,7 @@
 //! Under REPLICA IDENTITY DEFAULT the wire does not tell which values of its other unique indexes a
 //! row gives up, and whoever takes a value of such an index would have to wait for it. So while
 //! several workers apply, the rows that waiting transactions change are read from the subscriber,
-//! many at a time, and what the changes in flight make of them is laid over ([`overlay`], where it
+//! many at a time, and what the changes in flight make of them is laid over (`overlay`, where it
 //! is written down why an answer is right). A unit is formed of transactions whose rows were
 //! answered. What cannot be known in time is unknown: right, and serial.
 //!
