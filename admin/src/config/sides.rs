@@ -79,7 +79,7 @@ impl ServerSides {
     }
 }
 
-/// What a command does about an outdated schema `walbraid` on the subscriber.
+/// Determines whether a command upgrades an outdated schema `walbraid` on the subscriber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SchemaAccess {
     /// It asks for `setup`.

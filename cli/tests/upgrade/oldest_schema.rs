@@ -7,11 +7,11 @@ use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 
 use crate::V0_1_SCHEMA_3;
-use crate::restore::{configure_restored, json_lines, restore_records, restore_schemas};
+use crate::restore::{configure_restored, json_lines, restore_schema_3, restore_schemas};
 
 const VERSION: &str = "SELECT version FROM walbraid.version";
 
-/// What `pg_dump` holds for as long as it runs.
+/// Takes the locks that `pg_dump` holds while it runs.
 const BEGIN_DUMP: &str = "
     SET application_name = 'pg_dump';
     BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY;
@@ -22,11 +22,7 @@ const BEGIN_DUMP: &str = "
 
 /// Restores the stream, and returns a session that acts as a running `pg_dump`.
 async fn restore_beside_dump(bed: &Bed) -> Session {
-    restore_records(&bed.topic, 1, &json_lines(V0_1_SCHEMA_3, "records.jsonl")).await;
-    let restoring = bed.subscriber().await;
-    restoring.run(&V0_1_SCHEMA_3.read("subscriber.sql")).await;
-    let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
-    restoring.run(&rename).await;
+    restore_schema_3(bed).await;
     let dump = bed.subscriber().await;
     dump.run(BEGIN_DUMP).await;
     dump

@@ -17,7 +17,7 @@ use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::{PATIENCE, until};
 use walbraid_wire::{ConnectOptions, Environment, Sql};
 
-use crate::Release;
+use crate::{Release, V0_1_SCHEMA_3};
 
 /// The releases' `export.topic_prefix`. The bed's name replaces it.
 pub(crate) const PREFIX: &str = "released_export";
@@ -179,6 +179,15 @@ pub(crate) async fn restore_subscriber(release: Release, bed: &Bed) -> Session {
     let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
     restoring.run(&rename).await;
     restoring
+}
+
+/// Restores the topic and the subscriber of 0.1.0 with schema 3.
+pub(crate) async fn restore_schema_3(bed: &Bed) {
+    restore_records(&bed.topic, 1, &json_lines(V0_1_SCHEMA_3, "records.jsonl")).await;
+    let restoring = bed.subscriber().await;
+    restoring.run(&V0_1_SCHEMA_3.read("subscriber.sql")).await;
+    let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
+    restoring.run(&rename).await;
 }
 
 /// Commits the offsets of the release's consumer group for `group`.

@@ -10,7 +10,7 @@ use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::restore::{
-    json_lines, renamed_lines, restore_offsets, restore_records, restore_schemas,
+    json_lines, renamed_lines, restore_offsets, restore_records, restore_schema_3, restore_schemas,
     restore_subscriber, side_topic, upgrade_schemas,
 };
 use crate::{V0_1_SCHEMA_3, V0_1_SCHEMA_4};
@@ -23,14 +23,8 @@ async fn a_released_stream_with_pending_prepared_transactions_is_resumed() {
     let bed = Bed::on(Stack::with_empty_registry().await).await;
     let schemas = json_lines(V0_1_SCHEMA_3, "schemas.jsonl");
     restore_schemas(&schemas, &bed.stack.addresses.registry_url).await;
-    restore_records(&bed.topic, 1, &json_lines(V0_1_SCHEMA_3, "records.jsonl")).await;
-    bed.subscriber()
-        .await
-        .run(&V0_1_SCHEMA_3.read("subscriber.sql"))
-        .await;
+    restore_schema_3(&bed).await;
     let subscriber = bed.subscriber().await;
-    let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
-    subscriber.run(&rename).await;
     assert_eq!(subscriber.value(PENDING).await, "commits rolls_back stays");
 
     let mut config = bed.config();

@@ -2,14 +2,14 @@
 
 use super::config::RegistryConfig;
 
-/// What an error says of a request, the least first.
+/// The outcome of a failed request, from the least to the most conclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Says {
-    /// What was asked for is not known: another, which cannot be reached, may know it.
+    /// This address does not have the schema or subject. An unreachable address may have it.
     Unknown,
-    /// There was no answer, or a trouble of the registry's own.
+    /// The registry did not respond, or had an internal error.
     Nothing,
-    /// It is refused.
+    /// The registry refused the request.
     Refused,
 }
 

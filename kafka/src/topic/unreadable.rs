@@ -7,7 +7,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use walbraid_schemas::error::BatchPosition;
 use walbraid_schemas::{Stop, StopKind};
 
-/// What is wrong with the batch, if the error of a poll reports one.
+/// Describes the batch's defect, if a poll's error reports an unreadable batch.
 pub(crate) fn explain_unreadable_batch(error: &KafkaError) -> Option<&'static str> {
     let KafkaError::MessageConsumption(code) = error else {
         return None;

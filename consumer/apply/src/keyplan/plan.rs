@@ -139,7 +139,7 @@ pub(crate) struct CheckedForeignKey {
     pub(crate) reason: SerialReason,
 }
 
-/// What a signature describes.
+/// The catalog facts that a signature covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SignatureSubject {
     /// The row key of a partition root, and the indexes whose old values are requested.

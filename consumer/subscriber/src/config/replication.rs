@@ -1,4 +1,4 @@
-//! What a stream replicates to its subscriber, and under which rules.
+//! The settings for a stream's scope and replication rules on the subscriber.
 
 use std::time::Duration;
 

@@ -119,7 +119,7 @@ pub(crate) const UNMATCHED_KEYS: &str = include_str!("schema/version_5/unmatched
 /// Takes the locks of an upgrade without queueing for long. The steps before version 6 do not.
 const LOCK_TABLES: &str = include_str!("schema/version_6/start.sql");
 
-/// What to do if the schema is outdated.
+/// The hint for an outdated schema.
 pub(crate) const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
     upgrade it.";
 
