@@ -53,7 +53,7 @@ use outage::ConsumerOutage;
 use outcome::{DemoOutcome, DemoVerdict};
 use prepared::{PreparedStage, PreparedVisit};
 use process::DemoPipeline;
-use servers::{DemoDirection, DemoServers, WORKERS};
+use servers::{DemoDirection, DemoServers, GROUP, WORKERS};
 use shop::SHOPPERS;
 use workload::DemoWorkload;
 
@@ -182,7 +182,8 @@ async fn start_stream(
     setup::run(config, &SetupArgs::default()).await?;
     block(format_args!(
         "to show parallel apply, the demo sets consumer.workers = {WORKERS} and consumer.group = \
-         1\n  (by default, one worker applies groups of transactions until more would pay)"
+         {GROUP}\n  (by default, workers join during a backlog, and a unit has up to 2048 \
+         transactions)"
     ));
     line(format_args!(
         "walbraid produce, {} × walbraid consume: copying the existing rows",

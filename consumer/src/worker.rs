@@ -3,7 +3,6 @@
 mod conflicts;
 pub(crate) mod driver;
 pub(crate) mod loss;
-pub(crate) mod old_values;
 pub(crate) mod parked;
 pub(crate) mod pool;
 mod reporter;

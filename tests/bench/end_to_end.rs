@@ -6,6 +6,7 @@
 mod distance;
 mod drain;
 mod links;
+pub(crate) mod overlap;
 mod plot;
 mod report;
 mod tables;
@@ -208,7 +209,7 @@ async fn schema_map(rounds: u32, percent: u32) -> (String, bool) {
 /// Writes one backlog and drains it `rounds` times with each system.
 async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u32) -> Vec<Series> {
     println!("== {}, {percent} % of the backlog", workload.title());
-    let source = match workload == Workload::Cold || workload.compares_times() {
+    let source = match workload.is_cold() || workload.compares_times() {
         true => Bed::on(Stack::own(18, 18).await).await,
         false => Bed::new().await,
     };
@@ -244,7 +245,7 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
     publisher.run("VACUUM ANALYZE").await;
     let expected = checksums(&publisher).await;
     source.both("CHECKPOINT").await;
-    if workload == Workload::Cold {
+    if workload.is_cold() {
         // Direct I/O bypasses the kernel's page cache.
         restart_subscriber(
             &source,

@@ -33,7 +33,6 @@ mod native;
 mod parallel;
 mod promote;
 mod resolution;
-mod resolver;
 mod restart;
 mod restarts;
 mod row;
@@ -47,6 +46,7 @@ mod snapshot;
 mod steady;
 mod summary;
 mod switch;
+mod unique;
 mod verify;
 
 use std::process::ExitCode;
@@ -106,6 +106,16 @@ async fn main() -> ExitCode {
         }
         Some("latency") => latency::run(number(1).unwrap_or(3)).await,
         Some("memory") => memory::run(u64::from(number(1).unwrap_or(1_000_000))).await,
+        Some("overlap") => {
+            let parts = arguments.get(1).map_or("all", String::as_str);
+            let (rounds, percent) = (number(2).unwrap_or(3), number(3).unwrap_or(100));
+            let run = end_to_end::overlap::run(parts, rounds.max(1), percent.max(1));
+            let Some(passed) = run.await else {
+                eprintln!("unknown part in \"{parts}\"; bin/bench without arguments lists them");
+                return ExitCode::from(2);
+            };
+            passed
+        }
         Some("parallel") => parallel::run(number(1).unwrap_or(3)).await,
         Some("resolution") => {
             resolution::run(
@@ -114,7 +124,7 @@ async fn main() -> ExitCode {
             )
             .await
         }
-        Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
+        Some("unique") => unique::run(number(1).unwrap_or(3)).await,
         Some("restart") => Box::pin(restart::run(number(1).unwrap_or(3).max(1))).await,
         Some("steady") => Box::pin(steady::run(number(1).unwrap_or(3).max(1))).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,

@@ -32,7 +32,7 @@ pub(crate) async fn run(rounds: u32) -> bool {
         let mut drain = async |workers: &str| {
             let first = written + 1;
             written += TRANSACTIONS;
-            let rate = one_by_one(&bed, (first, written), workers, true).await;
+            let rate = one_by_one(&bed, (first, written), workers).await;
             println!("round {round}: {workers} workers {rate:.0} transactions/s");
             rate
         };
@@ -80,17 +80,11 @@ pub(crate) async fn stall(bed: &Bed) {
 }
 
 /// Transactions a second, one publisher transaction a target transaction.
-pub(crate) async fn one_by_one(
-    bed: &Bed,
-    (first, last): (u64, u64),
-    workers: &str,
-    resolver: bool,
-) -> f64 {
+pub(crate) async fn one_by_one(bed: &Bed, (first, last): (u64, u64), workers: &str) -> f64 {
     let mut config = bed.config();
     config
         .set("consumer", "workers", workers)
         .set("consumer", "group", 1)
-        .set("consumer", "resolver", resolver)
         .text("consumer", "parallel_safe", "public.sold");
     let subscriber = bed.subscriber().await;
     let slot = format!("pg_create_logical_replication_slot('{SLOT}', 'test_decoding')");

@@ -186,13 +186,15 @@ fn unanswered(lane: u32, answer: &Answer, time: Duration) -> Stop {
 mod tests {
     use super::*;
     use walbraid_schemas::Lsn;
-    use walbraid_subscriber::diagnostics::recording::{Attempt, Edge, Transaction, Unit};
+    use walbraid_subscriber::diagnostics::recording::{Attempt, Edge, LateKey, Transaction, Unit};
 
     fn attempt(worker: usize, times: [Option<u64>; 4], end: &str, cause: Option<&str>) -> Attempt {
         let [sent_ms, counted_ms, turn_ms, ended_ms] = times;
         Attempt {
             worker,
             sent_ms: sent_ms.unwrap(),
+            early_ms: None,
+            resumed_ms: None,
             counted_ms,
             turn_ms,
             ended_ms,
@@ -211,6 +213,8 @@ mod tests {
             transactions: transactions.collect(),
             tables: vec!["public.a<b".to_owned()],
             changes: 3,
+            late_changes: 0,
+            late_keys: Vec::new(),
             dependence: if edges.is_empty() {
                 "NO_CONFLICT"
             } else {
@@ -225,13 +229,13 @@ mod tests {
         }
     }
 
-    /// Three units on two workers; the second is undone once.
+    /// Three units on two workers; the second is undone once, and then split.
     pub(crate) fn recorded() -> RecordedLane {
         let key = Some("public.a<b (a_pkey)".to_owned());
         let first = [Some(100), Some(104), Some(104), Some(110)];
         let undone = [Some(100), Some(103), None, Some(105)];
-        let again = [Some(110), None, None, Some(120)];
-        let units = vec![
+        let again = [Some(110), Some(118), None, Some(120)];
+        let mut units = vec![
             unit(1, &[16], vec![], vec![attempt(0, first, "committed", None)]),
             unit(
                 2,
@@ -252,6 +256,13 @@ mod tests {
                 vec![attempt(1, [Some(115), None, None, None], "open", None)],
             ),
         ];
+        units[1].late_changes = 1;
+        units[1].late_keys.push(LateKey {
+            key: "public.a<b (a_pkey)".to_owned(),
+            changes: 1,
+        });
+        units[1].attempts[1].early_ms = Some(4);
+        units[1].attempts[1].resumed_ms = Some(116);
         let recording = Recording {
             duration_ms: 140,
             units,

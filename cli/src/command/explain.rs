@@ -106,6 +106,13 @@ fn lane_json(lane: &LaneExplained) -> Value {
         "serial_share": share(serial, explained.transactions.looked_at()),
         "behind_alone": behind_alone,
     });
+    let late = explained.late;
+    value["changes"] = json!({
+        "looked_at": late.changes,
+        "late": late.late_changes,
+        "late_share": share(late.late_changes, late.changes),
+    });
+    value["serial_time_share"] = json!(share(late.serial_us, late.parallel_us));
     value["tables"] = json!(explained.tables);
     value["serial"] = json!(explained.serial);
     value["reruns"] = json!({
@@ -198,6 +205,17 @@ fn sums(explained: &Explained, text: &mut String) {
             count_of(transactions.behind_alone, looked_at),
         );
     }
+    let late = explained.late;
+    if late.changes > 0 {
+        let count = count_of(late.late_changes, late.changes);
+        add("late changes", format!("{count} of {}", late.changes));
+    }
+    if let Some(share) = share(late.serial_us, late.parallel_us) {
+        add(
+            "serial time",
+            format!("{:.1} % could not overlap", share * 100.0),
+        );
+    }
     let reruns: u64 = explained.reruns.values().sum();
     // One target transaction can run again many times, which is no share of anything.
     let times = if reruns > explained.units {
@@ -241,9 +259,10 @@ fn table(table: &TableExplained, text: &mut String) {
     );
     for wait in waits {
         *text += &format!(
-            "\n  {} waited for {}",
+            "\n  {} waited for {}, with {} late changes",
             wait.transactions,
-            printable(&wait.key)
+            printable(&wait.key),
+            wait.changes
         );
     }
     crate::command::explain::serial(serial, text);
@@ -271,7 +290,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use walbraid_subscriber::diagnostics::explain::Wait;
+    use walbraid_subscriber::diagnostics::explain::{LateWork, Wait};
 
     use super::*;
 
@@ -287,6 +306,7 @@ mod tests {
                 waits: vec![Wait {
                     key: "public.account (account_pkey)".to_owned(),
                     transactions: 4,
+                    changes: 5,
                 }],
                 serial: Vec::new(),
             },
@@ -325,6 +345,12 @@ mod tests {
                         serial: 2,
                         behind_alone: 2,
                     },
+                    late: LateWork {
+                        changes: 50,
+                        late_changes: 5,
+                        parallel_us: 40_000,
+                        serial_us: 6_000,
+                    },
                     tables,
                     serial: Vec::new(),
                     reruns: BTreeMap::from([("blocked_head".to_owned(), 1)]),
@@ -352,13 +378,15 @@ mod tests {
   serial            2 \
                         (10.0 %)
   behind serial     2 (10.0 %)
+  late changes      5 (10.0 %) of 50
+  serial time       15.0 % could not overlap
   ran again         1 (4.0 %) of \
                         25 target transactions
     blocked_head    1
 public.account: 20 \
                         transactions, 12 in parallel, 6 waited, 2 alone
   4 waited for \
-                        public.account (account_pkey)
+                        public.account (account_pkey), with 5 late changes
 public.audited: 2 transactions, 0 in \
                         parallel, 0 waited, 2 alone
   2 serial for public.audited: trigger
@@ -372,6 +400,8 @@ public.audited: 2 transactions, 0 in \
         let value = lane_json(&lane());
         assert_eq!(value["transactions"]["serial_share"], 0.1);
         assert_eq!(value["transactions"]["total"], 25);
+        assert_eq!(value["changes"]["late_share"], 0.1);
+        assert_eq!(value["serial_time_share"], 0.15);
         assert_eq!(value["reruns"]["share"], 0.04);
         assert_eq!(value["tables"][1]["serial"][0]["reason"], "trigger");
     }

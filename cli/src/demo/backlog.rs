@@ -18,8 +18,8 @@ use super::graph::BacklogGraph;
 use crate::report::output::block;
 
 const RECORDED_TRANSACTIONS_MAX: u64 = 200;
-/// In this many units of the shop's load, some are certain to be independent.
-const OVERLAP_UNITS_MIN: usize = 40;
+/// In this many units of the shop's load, some are certain to overlap.
+const OVERLAP_UNITS_MIN: usize = 16;
 /// A recording ends by its number of transactions, however long the restart takes.
 const RECORDING_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a drained consumer gets to store its recording.

@@ -113,8 +113,8 @@ fn draw_units(piece: &[AppliedUnit<'_>]) -> String {
         to_ms: from_ms + length_ms,
     };
     let mut text = format!(
-        "A piece of the backlog's dependency graph (= statements, - waits for its turn and \
-         commits):\n  unit  changes  worker  0 ms{:>width$}  depends on (unit, table)",
+        "A piece of the backlog's dependency graph (= statements, # late changes, - waits):\n  \
+         unit  changes  late  worker  0 ms{:>width$}  depends on (unit, table)",
         format!("{length_ms} ms"),
         width = TIME_COLUMNS - 2,
     );
@@ -127,9 +127,10 @@ fn draw_units(piece: &[AppliedUnit<'_>]) -> String {
             edges.push(format!("{more} more"));
         }
         let row = format!(
-            "{:>6}{:>9}{:>8}  |{}|  {}",
+            "{:>6}{:>9}{:>6}{:>8}  |{}|  {}",
             applied.unit.unit,
             applied.unit.changes,
+            applied.unit.late_changes,
             applied.bar.worker,
             String::from_iter(columns),
             edges.join(", ")
@@ -157,6 +158,8 @@ pub(super) mod tests {
                 }],
                 tables: Vec::new(),
                 changes: 2,
+                late_changes: 0,
+                late_keys: Vec::new(),
                 dependence: "NO_CONFLICT".to_owned(),
                 edges: Vec::new(),
                 edges_left_out: 0,
@@ -164,6 +167,8 @@ pub(super) mod tests {
                 attempts: vec![Attempt {
                     worker: (number - 1) % workers,
                     sent_ms,
+                    early_ms: None,
+                    resumed_ms: None,
                     counted_ms: Some(sent_ms + 9),
                     turn_ms: None,
                     ended_ms: Some(sent_ms + length_ms),
@@ -187,12 +192,15 @@ pub(super) mod tests {
             let key = key.clone();
             recording.units[2].edges.push(Edge { unit, key });
         }
+        recording.units[2].late_changes = 1;
+        recording.units[2].attempts[0].early_ms = Some(5);
+        recording.units[2].attempts[0].resumed_ms = Some(37);
         let expected = "\
-A piece of the backlog's dependency graph (= statements, - waits for its turn and commits):
-  unit  changes  worker  0 ms                             36 ms  depends on (unit, table)
-     1        2       0  |=========-------                    |
-     2        2       1  |          =========-------          |
-     3        2       0  |                    =========-------|  1 till";
+A piece of the backlog's dependency graph (= statements, # late changes, - waits):
+  unit  changes  late  worker  0 ms                             36 ms  depends on (unit, table)
+     1        2     0       0  |=========-------                    |
+     2        2     0       1  |          =========-------          |
+     3        2     1       0  |                    =====--##-------|  1 till";
         assert_eq!(BacklogGraph::of(&recording, Lsn(4)).draw_piece(), expected);
     }
 

@@ -16,6 +16,8 @@ use crate::args::DemoArgs;
 
 /// The shop's fixed number of apply workers. With `auto`, its light load would get only one.
 pub(super) const WORKERS: u32 = 4;
+/// With larger units, the demo's short backlog would have too few for a graph.
+pub(super) const GROUP: u32 = 8;
 
 /// One direction of replication.
 pub(super) struct DemoDirection {
@@ -154,7 +156,7 @@ impl DemoServers {
         match flow.opposite {
             // Groups of the shop's transactions would nearly all share a row, and form a chain.
             None => text.push_str(&format!(
-                "\n[snapshot]\nmode = \"initial\"\n\n[consumer]\nworkers = {WORKERS}\ngroup = 1\n"
+                "\n[snapshot]\nmode = \"initial\"\n\n[consumer]\nworkers = {WORKERS}\ngroup = {GROUP}\n"
             )),
             Some(opposite) => text.push_str(&format!(
                 "origin = \"none\"\n\n[conflicts]\npolicy = \"last_update_wins\"\n\

@@ -199,6 +199,9 @@ async fn released_json_fields_metrics_and_routes_are_served() {
     pipeline.catch_up().await;
     let mut served = metrics(pipeline.producer()).await;
     served.extend(metrics(pipeline.consumer()).await);
+    // The changelog announces the removal of these.
+    let is_removed = |line: &String| line.starts_with("walbraid_consumer_old_values_");
+    served.extend(released_lines("metrics.txt").into_iter().filter(is_removed));
     assert_offered(LAST_RELEASE, "metrics.txt", &served);
     pipeline.terminate().await;
 }

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use walbraid_apply::change::binding::Builder;
 use walbraid_apply::dependency::footprint::{self, Footprint};
 use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::keyplan::old::NoOldValues;
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::protocol::action::Action;
 use walbraid_apply::protocol::event::{CommitTag, Event};
@@ -141,7 +140,7 @@ fn keys(changes: &[Change], target: &Target) -> f64 {
         let begin = cpu_ns();
         for _ in 0..ROWS {
             footprint.clear();
-            footprint::add(black_box(&transaction), &mut NoOldValues, &mut footprint);
+            footprint::add(black_box(&transaction), &mut footprint);
             black_box(&footprint.touches);
         }
         (cpu_ns() - begin) / ROWS as f64
@@ -189,6 +188,7 @@ fn settle(engine: &mut Engine, actions: &mut Vec<Action>, running: &mut Vec<Even
                 unit: unit.id,
                 tag,
                 busy_us: 0,
+                late_us: 0,
             });
         }
     }

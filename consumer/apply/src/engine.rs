@@ -38,6 +38,7 @@ mod prepared;
 mod recorder;
 mod retries;
 mod settings;
+mod splitting;
 mod status;
 mod touches;
 
@@ -57,12 +58,13 @@ pub use crate::transaction::buffer::replay::ParkedRecord;
 
 use self::analysis::DependencyAnalyzer;
 use self::coordinator::CommitCoordinator;
+use self::counters::CommitTime;
 use self::dispatch::DispatchRules;
 use self::entry::{AttemptId, UnitEntry};
-use self::grouping::{UnitSizer, WindowOutput};
+use self::grouping::UnitSizer;
 use self::intake::{HeldInput, LogEnd, RecordIntake};
 use self::mapping_trust::MappingTrust;
-use self::pool_size::{WaitingWork, WorkerPoolSize};
+use self::pool_size::WorkerPoolSize;
 use self::recorder::UnitRecorder;
 use self::retries::RetryTracker;
 use crate::dependency::dag::Dag;
@@ -122,7 +124,7 @@ impl Engine {
             phase: EnginePhase::Applying,
             buffer: Buffer::new(position, config.transaction_memory_bytes),
             window: Window::default(),
-            analyzer: DependencyAnalyzer::new(&config, position.end_lsn),
+            analyzer: DependencyAnalyzer::new(&config),
             dag: Dag::default(),
             scheduler: Scheduler::new(config.workers, config.in_flight),
             coordinator: CommitCoordinator::default(),
@@ -149,22 +151,24 @@ impl Engine {
 
         while self.is_applying() {
             // 2. The window yields its oldest transactions as one unit.
-            let output = self.take_unit(now_ms, actions);
-            let has_advanced = !matches!(output, WindowOutput::Nothing);
-            if let WindowOutput::Unit(unit) = output {
-                // 3. The analyzer finds the unit's conflict keys, and from them its predecessors.
-                let analyzed = self
-                    .analyzer
-                    .analyze(unit, &self.coordinator, &self.scheduler);
+            let waiting = self.measure_waiting_work();
+            let pool = (self.pool_size).describe(now_ms, self.scheduler.effective(), waiting);
+            let unit = self.take_unit(now_ms, pool);
+            let has_advanced = unit.is_some();
+            if let Some(unit) = unit {
+                // 3. The analyzer finds the unit's predecessors, and its changes that are late.
+                let mut analyzed = self.analyzer.analyze(unit, &self.coordinator, pool);
+                self.pace_unit(&mut analyzed);
                 // 4. The DAG keeps an edge to each predecessor until that one commits.
                 self.dag.add(analyzed.entry.unit.id, &analyzed.predecessors);
-                self.recorder.add_unit(&analyzed, &self.lanes);
+                self.recorder
+                    .add_unit(&analyzed, &self.lanes, !self.window.is_empty());
                 self.coordinator.push(analyzed.entry);
             }
-            if has_advanced {
-                self.note_newest_unit(now_ms);
-            }
-            // 5. The scheduler sends units to workers, as far as their predecessors allow.
+            // 5. The scheduler sends units to workers. A split unit's late changes wait for its
+            //    predecessors, and any other unit waits as a whole.
+            self.coordinator
+                .resume_units(&self.dag, &mut self.scheduler, actions);
             let has_sent = self.schedule_units(now_ms, actions);
             // 6. The commit coordinator lets executed units commit, in the publisher's order.
             let has_released = self.is_applying()
@@ -240,7 +244,6 @@ impl Engine {
     pub fn resume(&mut self, position: Position) {
         self.discard_uncommitted();
         self.buffer = Buffer::new(position, self.config.transaction_memory_bytes);
-        self.analyzer.resolver.restart(position.end_lsn);
         self.frontier.restart(&position);
         self.mapping_trust.restart();
         self.intake.restart();
@@ -271,11 +274,12 @@ impl Engine {
                 unit,
                 tag,
                 busy_us,
+                late_us,
             } => self.take_commit(
                 now_ms,
                 AttemptId { worker, run, unit },
                 tag,
-                busy_us,
+                CommitTime { busy_us, late_us },
                 actions,
             ),
             Event::Counted {
@@ -299,14 +303,6 @@ impl Engine {
                 self.take_over(TakeOver::SessionLost, actions);
             }
             Event::Blocked { waits } => self.take_lock_waits(&waits, actions),
-            Event::OldValues {
-                read,
-                rows,
-                took_us,
-            } => {
-                let resolver = &mut self.analyzer.resolver;
-                resolver.answered(now_ms, read, rows.as_deref(), took_us);
-            }
             Event::Joined { worker } => self.pool_size.add_worker(worker, &mut self.scheduler),
             Event::Refused => self.pool_size.pause_growth(now_ms),
             Event::Flushed { lsn } => self.frontier.flushed(lsn),
@@ -322,7 +318,7 @@ impl Engine {
         now_ms: u64,
         attempt: AttemptId,
         tag: CommitTag,
-        busy_us: u64,
+        time: CommitTime,
         actions: &mut Vec<Action>,
     ) {
         let reporter = self.scheduler.find_reporter(attempt.worker, attempt.run);
@@ -332,27 +328,21 @@ impl Engine {
         if tag == CommitTag::RollBack {
             return self.take_over(TakeOver::OutcomeUnknown, actions);
         }
-        let Some(committed) = self
-            .coordinator
-            .remove_head(attempt, busy_us, &mut self.scheduler)
-        else {
+        let Some(committed) = self.coordinator.remove_head(attempt, &mut self.scheduler) else {
             let bug = format!("unit {} committed out of turn", attempt.unit.0);
             return self.stop_for_bug(&bug, actions);
         };
         let end_lsn = committed.ending.end_lsn;
-        self.analyzer.remove_unit(&committed);
+        self.analyzer.remove_unit(&committed, time);
         self.dag.committed(attempt.unit);
         self.frontier.committed(&committed.unit, &committed.ending);
         self.forget_missing_prepare(&committed.unit);
         self.lanes.forget_committed(end_lsn);
-        let work = UnitWork::measure(&committed.unit, committed.changes, committed.busy_us);
-        let waiting = WaitingWork {
-            transactions: self.window.len() + self.coordinator.count_transactions(),
-            fills_buffer: self.intake.is_paused,
-            saturates_workers: !self.window.is_empty() && self.lanes.held_from().is_none(),
-        };
+        let work = UnitWork::measure(&committed.unit, committed.changes, time.busy_us);
+        let workers = Some(self.scheduler.effective()).filter(|now| *now == committed.workers);
+        let waiting = self.measure_waiting_work();
         self.pool_size
-            .measure_commit(now_ms, attempt.unit, work, waiting);
+            .measure_commit(now_ms, work, workers, waiting);
         actions.extend(self.retries.finish(now_ms, end_lsn).map(Action::Report));
     }
 
@@ -422,7 +412,6 @@ impl Engine {
             self.lanes.retry_at_ms(),
             self.buffer.idle_at_ms(self.config.run_idle_timeout_ms),
             self.coordinator.blocked_head_timer.until_ms(),
-            self.analyzer.resolver.until_ms(),
             self.pool_size.until_ms(),
             self.unit_sizer.fill_until_ms,
         ];

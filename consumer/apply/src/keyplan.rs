@@ -3,7 +3,6 @@
 pub mod builder;
 pub mod equality;
 pub mod firing;
-pub mod old;
 pub mod parts;
 pub mod plan;
 pub mod reason;

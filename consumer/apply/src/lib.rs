@@ -19,7 +19,6 @@ pub mod dependency;
 pub mod engine;
 pub mod keyplan;
 pub mod mapping;
-pub mod old_values;
 pub mod protocol;
 pub mod resolution;
 pub mod schedule;

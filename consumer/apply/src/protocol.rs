@@ -2,4 +2,3 @@
 
 pub mod action;
 pub mod event;
-pub mod old_row;

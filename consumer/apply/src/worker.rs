@@ -8,6 +8,7 @@
 //! Read `machine` first. It passes each unit to `writer`, whose `encoder` builds the statements.
 //! `pending` matches each reply to its statement, and `flight` adds up the results for each unit.
 
+mod busy_timer;
 mod encoder;
 mod flight;
 mod lock_timeout;

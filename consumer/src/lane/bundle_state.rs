@@ -48,7 +48,6 @@ pub(super) struct BundleState {
 /// The part of the engine's running totals that has been reported.
 pub(super) struct ReportedTotals {
     pub(super) retries: [u64; walbraid_apply::schedule::retry_rule::Cause::ALL.len()],
-    pub(super) unknown_old_values: u64,
     pub(super) dependence: DependenceMetrics,
     /// Transactions applied before the first epoch.
     pub(super) transactions_before: Option<i64>,
@@ -106,7 +105,6 @@ impl BundleState {
             retry: Retry::new("applying the lane"),
             reported: ReportedTotals {
                 retries: Default::default(),
-                unknown_old_values: 0,
                 dependence: lane.metrics.dependence(),
                 transactions_before: None,
             },

@@ -473,12 +473,10 @@ impl Epoch<'_> {
         match action {
             Action::Run { .. }
             | Action::Extend { .. }
+            | Action::Resume { .. }
             | Action::Commit { .. }
             | Action::Abandon { .. } => unreachable!("these are orders"),
             Action::AskBlocked => self.pool.query_lock_waits(),
-            Action::ReadOldValues { read, table, keys } => {
-                self.pool.read_old_values(read, table, keys);
-            }
             Action::ReadPrepared(wanted) => {
                 let lane_id = self.lane_id;
                 self.reader.ask(PreparedRequest { lane_id, wanted });

@@ -8,7 +8,7 @@ use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use crate::lane::context::BundleShare;
 
-/// An engine with one worker uses up to five connections. Half of them stay free for others.
+/// An engine with one worker uses up to four connections. More than half stay free for others.
 const CONNECTIONS_PER_BUNDLE: usize = 10;
 
 const BUNDLE_BYTES_MIN: usize = 2 << 20;
@@ -83,7 +83,6 @@ mod tests {
             workers: Workers::Fixed(1),
             workers_total: 8,
             parallel_safe: Vec::new(),
-            resolver: true,
             group_transactions_max: 2_048,
             on_missing: OnMissing::Skip,
             ack: Ack::Flushed,

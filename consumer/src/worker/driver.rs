@@ -72,6 +72,7 @@ impl PoolMessage {
                 run,
                 unit,
                 commit,
+                overlap,
                 singly,
                 examine_until,
             } => (
@@ -80,6 +81,7 @@ impl PoolMessage {
                     run,
                     unit,
                     commit,
+                    overlap,
                     singly,
                     examine_until,
                 },
@@ -97,6 +99,7 @@ impl PoolMessage {
                     extension,
                 },
             ),
+            Action::Resume { worker, run, .. } => (worker, Order::Resume { run }),
             Action::Commit { worker, run, .. } => (worker, Order::Commit { run }),
             Action::Abandon { worker, run, unit } => (worker, Order::Abandon { run, unit }),
             other => return Err(other),

@@ -10,9 +10,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use walbraid_apply::mapping::Mapped;
 use walbraid_apply::protocol::event::Event;
-use walbraid_apply::protocol::old_row::ReadId;
 use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::worker::{Order, Peers};
@@ -30,11 +28,10 @@ use walbraid_wire::ConnectOptions;
 
 use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
 use crate::worker::loss::SessionErrorSlot;
-use crate::worker::old_values::OldValues;
 
-/// A lane opens this many other sessions on demand: for the catalog (essential for applying), lock
-/// waits and old values. If connections are scarce, the pool leaves that many free.
-const OTHER_SESSIONS: usize = 3;
+/// A lane opens this many other sessions on demand: for the catalog (essential for applying) and
+/// for lock waits. If connections are scarce, the pool leaves that many free.
+const OTHER_SESSIONS: usize = 2;
 
 #[derive(Clone)]
 pub(crate) struct BundleConfig {
@@ -102,7 +99,6 @@ pub(crate) struct WorkerPool {
     events: mpsc::UnboundedSender<Event>,
     loss: SessionErrorSlot,
     locks: LockMonitor,
-    old_values: OldValues,
 }
 
 impl WorkerPool {
@@ -115,7 +111,6 @@ impl WorkerPool {
     ) -> Result<Self, Failure> {
         let subscriber = &lane.config.subscriber;
         let name = |purpose| application_name(&lane.config.stream, lane.number, purpose);
-        let reports = (events.clone(), lane.metrics.clone());
         let answer_limit = subscriber.answer_limit();
         let mut pool = Self {
             template: WorkerTemplate {
@@ -148,12 +143,6 @@ impl WorkerPool {
                 name("locks"),
                 answer_limit,
                 events.clone(),
-            ),
-            old_values: OldValues::new(
-                subscriber.side(),
-                name("old values"),
-                answer_limit,
-                reports,
             ),
             events,
             loss,
@@ -318,15 +307,6 @@ impl WorkerPool {
         self.locks.ask(processes.collect());
     }
 
-    pub(crate) fn read_old_values(
-        &mut self,
-        read: ReadId,
-        table: Arc<Mapped>,
-        keys: Vec<Vec<String>>,
-    ) {
-        self.old_values.read(read, table, keys);
-    }
-
     pub(crate) fn has_ended(&self) -> bool {
         self.members.iter().any(|member| member.task.is_finished())
     }
@@ -337,7 +317,6 @@ impl WorkerPool {
         let deadline = Instant::now() + limit;
         self.stop_joining().await;
         self.locks.end().await;
-        self.old_values.end().await;
         let mut is_complete = true;
         let mut tasks = std::mem::take(&mut self.leaving);
         for member in self.members.drain(..) {
@@ -357,7 +336,6 @@ impl WorkerPool {
     pub(crate) async fn abort(&mut self) {
         self.stop_joining().await;
         self.locks.end().await;
-        self.old_values.end().await;
         let running = self.members.drain(..).map(|member| member.task);
         let tasks: Vec<_> = running.chain(self.leaving.drain(..)).collect();
         tasks.iter().for_each(JoinHandle::abort);

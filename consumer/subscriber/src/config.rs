@@ -89,8 +89,6 @@ pub struct Apply {
     pub workers_total: usize,
     /// Tables, as `schema.table`, whose triggers and functions the user declares free of conflicts.
     pub parallel_safe: Vec<String>,
-    /// Whether several workers read the old values that a change lacks from the subscriber.
-    pub resolver: bool,
     /// The most transactions that share one commit during a backlog.
     pub group_transactions_max: usize,
     pub on_missing: OnMissing,
@@ -137,7 +135,6 @@ impl ConsumerConfig {
             stream: self.stream.clone(),
             workers: apply.workers,
             conflict_keys_max: apply.memory_bytes / CONFLICT_KEY_BYTES,
-            resolver: apply.resolver,
             on_missing: apply.on_missing,
             group: GroupLimits {
                 transactions_max: apply.group_transactions_max,

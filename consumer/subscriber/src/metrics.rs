@@ -155,13 +155,6 @@ lane_metrics! {
         "Changes sent so far for an incrementally applied transaction";
     large_bytes: Gauge => "large_transaction_bytes",
         "Bytes sent so far for an incrementally applied transaction";
-    old_values_reads: Counter => "old_values_reads",
-        "Queries for old values that the publisher did not send";
-    old_values_failed: Counter => "old_values_failed_reads", "Failed queries for old values";
-    old_values_rows: Counter => "old_values_rows", "Rows read for their old values";
-    old_values_time: Counter => "old_values_microseconds", "Time spent in queries for old values";
-    old_values_unknown: Counter => "old_values_unknown",
-        "Changes that made others wait because their old values were unknown";
     prepared: Gauge => "prepared_transactions",
         "Prepared transactions that are neither committed nor rolled back";
     prepared_bytes: Gauge => "prepared_bytes", "Stored bytes of pending prepared transactions";

@@ -391,7 +391,6 @@ pub(crate) fn build_apply() -> Apply {
         workers: Workers::Fixed(1),
         workers_total: 8,
         parallel_safe: Vec::new(),
-        resolver: true,
         group_transactions_max: 2_048,
         on_missing: OnMissing::Skip,
         ack: Ack::Flushed,

@@ -189,7 +189,6 @@ mod long {
         let mut drawn = vec![DrawnTable::queue()];
         drawn.extend((0..15).map(|number| DrawnTable::draw(number, &mut random)));
         let bed = Bed::new("reads", "").await;
-        // Only several workers read old values.
         for (half, workers) in drawn.chunks(8).zip([1, 2]) {
             for one in half {
                 one.create(&bed).await;

@@ -10,12 +10,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio_postgres::SimpleQueryMessage;
-use walbraid_apply::dependency::footprint::{
-    self, Access, Footprint, Scope, SpaceId, Touch, old_row,
-};
-use walbraid_apply::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
+use walbraid_apply::dependency::footprint::{self, Access, Footprint, Scope, Touch};
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::old_values::query::query;
 use walbraid_apply::transaction::unit::{Piece, Transaction};
 use walbraid_schemas::{Carrier, Change, Column, Identity, LinkKind, Lsn, Table, row};
 use walbraid_subscriber::database::catalog;
@@ -150,7 +146,7 @@ fn insert(target: &Target, id: usize, text: &str) -> Transaction {
 fn touches(target: &Target, id: usize, text: &str) -> Footprint {
     let mut footprint = Footprint::default();
     let transaction = insert(target, id, text);
-    footprint::add(&transaction, &mut NoOldValues, &mut footprint);
+    footprint::add(&transaction, &mut footprint);
     assert_eq!(
         footprint.scope,
         Scope::Keys,
@@ -158,56 +154,6 @@ fn touches(target: &Target, id: usize, text: &str) -> Footprint {
         target.as_ref().unwrap().relation().keys
     );
     footprint
-}
-
-/// What the last change made of its row.
-#[derive(Debug, Default)]
-struct Told(Option<Vec<Option<u64>>>);
-
-impl OldValues for Told {
-    fn old(&mut self, _: SpaceId, _: u64) -> Old<'_> {
-        Old::Unknown
-    }
-
-    fn write(&mut self, _: SpaceId, _: u64, new: NewRow<'_>) {
-        self.0 = match new {
-            NewRow::Hashes(hashes) => Some(hashes.to_vec()),
-            NewRow::Gone | NewRow::Unknown => None,
-        };
-    }
-
-    fn forget(&mut self) {}
-}
-
-/// Reads the twin's values as the key resolver would; what is wrong with them.
-async fn read_back(servers: &Servers, target: &Target, texts: &[String]) -> Vec<String> {
-    let told = |(id, text): (usize, &String)| {
-        let mut told = Told::default();
-        let transaction = insert(target, id, text);
-        footprint::add(&transaction, &mut told, &mut Footprint::default());
-        told.0
-    };
-    let told: Vec<_> = texts.iter().enumerate().map(told).collect();
-    if told.iter().all(Option::is_none) {
-        return Vec::new();
-    }
-    let mapped = target.as_ref().unwrap();
-    let query = query(mapped);
-    let sql = query.sql.replace("\"public\".\"t\"", "\"public\".\"twin\"");
-    let keys: Vec<String> = (0..texts.len()).map(|id| id.to_string()).collect();
-    let found = servers.subscriber.query(&sql, &[&keys]).await.unwrap();
-    assert_eq!(found.len(), texts.len(), "{sql}");
-    let mut findings = Vec::new();
-    for row in &found {
-        let place = row.get::<_, i64>(0) as usize - 1;
-        let values: Vec<Option<&str>> = (1..=query.columns).map(|column| row.get(column)).collect();
-        let read = old_row(mapped, &values).map(|hashes| hashes.to_vec());
-        if told[place].is_some() && read != told[place] {
-            let (text, values) = (&texts[place], &values);
-            findings.push(format!("written as {text:?}, read as {values:?}"));
-        }
-    }
-    findings
 }
 
 fn meet(left: &[Touch], right: &[Touch]) -> bool {
@@ -268,7 +214,7 @@ async fn check(servers: &Servers, case: &Case, seed: u64) -> Vec<String> {
         .enumerate()
         .map(|(id, text)| touches(&target, id, text))
         .collect();
-    let mut findings = read_back(servers, &target, &texts).await;
+    let mut findings = Vec::new();
     let (mut unlike, mut met) = (0, 0);
     for ((one, other), equal) in equal {
         let meets = meet(&touched[one].touches, &touched[other].touches);

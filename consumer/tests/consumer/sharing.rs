@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use walbraid_apply::change::batch::Form;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::old_values::query::query;
 use walbraid_apply::sql::statement::Mask;
 use walbraid_schemas::{Change, StopKind, Value};
 use walbraid_subscriber::database::catalog;
@@ -60,7 +59,7 @@ async fn rows_are_looked_up_by_the_index_in_a_table_that_was_small() {
     }
     let reader = catalog::Session::new(connect(&bed.url).await).await;
     let reader = reader.unwrap();
-    // As the workers' sessions are, and the one that reads old values.
+    // As the workers' sessions are.
     bed.sql
         .batch_execute("SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off")
         .await
@@ -82,7 +81,6 @@ async fn rows_are_looked_up_by_the_index_in_a_table_that_was_small() {
         let shape = table(name, &["id int8*", "v text"]);
         let relation = catalog::read_with_keys(&reader, "public", name).await;
         let mapped = Mapped::new(Arc::new(shape), relation.unwrap().map(Arc::new)).unwrap();
-        check("text[]", &query(&mapped).sql, "'{1}'").await;
         for form in [Form::Update, Form::Delete] {
             let statement = mapped.batch_statement(form, &Mask::default());
             let types = statement.parameter_types();

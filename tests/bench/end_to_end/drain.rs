@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
+use serde_json::Value;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
@@ -13,6 +14,7 @@ use walbraid_tests::workspace::walbraid;
 use super::links::{LinkProxies, NetworkLink};
 use super::report::Measurement;
 use super::workload::Workload;
+use crate::backlog::explained;
 use crate::database::checksums;
 use crate::machine::{Reading, between};
 use crate::native;
@@ -32,6 +34,8 @@ pub(super) enum System {
     Native,
     /// With these `key=value` overrides, separated by spaces.
     Walbraid(String),
+    /// The same, but the clock starts when the producer has written the backlog to Kafka.
+    Consumer(String),
     /// Another build, with the default settings.
     Baseline(PathBuf),
     /// With a proxy on every link. One of them may add a delay.
@@ -48,6 +52,7 @@ impl fmt::Display for System {
             Self::Proxied(Some(link)) => write!(f, "50 ms from {link}"),
             Self::Baseline(_) => f.write_str("baseline"),
             Self::Mapped => f.write_str("walbraid with a schema map"),
+            Self::Consumer(settings) => write!(f, "the consumer with {settings}"),
             Self::Walbraid(settings) if settings.is_empty() => f.write_str("walbraid"),
             Self::Walbraid(settings) => write!(f, "walbraid with {settings}"),
         }
@@ -61,6 +66,7 @@ pub(super) struct Replica {
     config: Option<PathBuf>,
     binary: PathBuf,
     proxies: Option<LinkProxies>,
+    is_consumer_alone: bool,
 }
 
 impl Replica {
@@ -68,7 +74,9 @@ impl Replica {
         let bed = source.with_copied_subscriber().await;
         let (binary, settings) = match system {
             System::Baseline(binary) => (binary.clone(), ""),
-            System::Walbraid(settings) => (walbraid().to_owned(), settings.as_str()),
+            System::Walbraid(settings) | System::Consumer(settings) => {
+                (walbraid().to_owned(), settings.as_str())
+            }
             System::Proxied(_) => (walbraid().to_owned(), ""),
             System::Mapped => {
                 bed.subscriber().await.run(RENAME_SCHEMA).await;
@@ -81,11 +89,12 @@ impl Replica {
                     config: None,
                     binary: PathBuf::new(),
                     proxies: None,
+                    is_consumer_alone: false,
                 };
             }
         };
         let mut config = bed.config();
-        if workload == Workload::Trigger {
+        if workload.has_trigger() {
             config.text("consumer", "parallel_safe", "public.pgbench_accounts");
         }
         if workload.compares_times() {
@@ -113,6 +122,7 @@ impl Replica {
             config: Some(config),
             binary,
             proxies,
+            is_consumer_alone: matches!(system, System::Consumer(_)),
         }
     }
 
@@ -154,6 +164,13 @@ impl Replica {
     /// Drains the backlog, compares the tables with `expected`, and drops the database.
     pub(super) async fn drain(self, servers: &[(&str, u32)], expected: &[String]) -> Measurement {
         let (publisher, subscriber) = (self.bed.publisher().await, self.bed.subscriber().await);
+        if let Some(config) = self.config.as_ref().filter(|_| self.is_consumer_alone) {
+            let end_lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
+            let mut producer = Process::start_binary(&self.binary, config, &["produce"]);
+            producer.expect_in_log(" WARN ");
+            self.bed.until_confirmed(&end_lsn).await;
+            producer.terminate().await;
+        }
         let (before, started) = (Reading::take(), Instant::now());
         let mut processes = self.launch().await;
         await_marker(&subscriber, 1, &mut processes).await;
@@ -163,6 +180,10 @@ impl Replica {
         let usage = between(&before, &Reading::take(), &roots(servers, &processes));
 
         let peak_bytes = self.stop(processes).await;
+        let explained = match &self.config {
+            Some(config) if self.binary == walbraid() => explained(config).await,
+            _ => Value::Null,
+        };
         self.bed
             .both(&format!("DELETE FROM marker WHERE id = {last}"))
             .await;
@@ -171,6 +192,7 @@ impl Replica {
             usage,
             first_row,
             peak_bytes,
+            explained,
             topic_bytes: topic_bytes(&self.bed.topic.name),
         }
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::machine::Usage;
 use crate::summary::Samples;
 
@@ -12,6 +14,8 @@ pub(super) struct Measurement {
     /// Peak resident memory of each walbraid process.
     pub(super) peak_bytes: Vec<(&'static str, u64)>,
     pub(super) topic_bytes: u64,
+    /// The lane of `explain --json`, or null for another system.
+    pub(super) explained: Value,
 }
 
 #[derive(Default)]
@@ -41,6 +45,19 @@ impl Series {
             let is_own = |name: &str| matches!(name, "producer" | "consumer");
             let own = round.usage.named.iter().filter(|(name, _)| is_own(name));
             own.map(|(_, seconds)| seconds).sum()
+        })
+    }
+
+    /// The CPU time of walbraid and all servers.
+    pub(super) fn cpu_seconds(&self) -> Samples {
+        self.samples(|round| round.usage.named.iter().map(|(_, seconds)| seconds).sum())
+    }
+
+    /// The share at this JSON pointer in `explain --json`, or 0 if one worker applied everything.
+    pub(super) fn explained_percent(&self, pointer: &str) -> Samples {
+        self.samples(|round| {
+            let share = round.explained.pointer(pointer).and_then(Value::as_f64);
+            100.0 * share.unwrap_or_default()
         })
     }
 

@@ -38,6 +38,11 @@ pub(crate) enum Workload {
     LastUpdateWins,
     /// The same, where the subscriber has written a tenth of the rows last.
     LocalRows,
+    /// The following are the workloads of `overlap`.
+    ColdPgbench,
+    ColdApp,
+    /// pgbench's default script with the trigger. Each transaction updates one of five branches.
+    Hot,
 }
 
 impl Workload {
@@ -74,6 +79,9 @@ impl Workload {
             Self::Cold => "cold",
             Self::LastUpdateWins => "last_update_wins",
             Self::LocalRows => "local_rows",
+            Self::ColdPgbench => "cold_pgbench",
+            Self::ColdApp => "cold_app",
+            Self::Hot => "hot",
         }
     }
 
@@ -90,6 +98,9 @@ impl Workload {
             Self::Cold => "16 MB of cache, direct I/O",
             Self::LastUpdateWins => "sysbench, last_update_wins",
             Self::LocalRows => "The same, 10 % local rows",
+            Self::ColdPgbench => "pgbench, default script, 16 MB of cache",
+            Self::ColdApp => "Application with eight indexes, 16 MB of cache",
+            Self::Hot => "Replica trigger of 2 ms and five counters",
         }
     }
 
@@ -104,6 +115,9 @@ impl Workload {
             Self::Cold => (2.0, 2.0),
             Self::LastUpdateWins => (1.0, 1.3),
             Self::LocalRows => (0.5, 0.8),
+            Self::ColdPgbench => (1.8, 2.5),
+            Self::ColdApp => (1.5, 2.0),
+            Self::Hot => (4.5, 7.0),
         };
         Verdict {
             name: self.name(),
@@ -111,6 +125,14 @@ impl Workload {
             floor,
             target,
         }
+    }
+
+    pub(super) fn is_cold(self) -> bool {
+        matches!(self, Self::Cold | Self::ColdPgbench | Self::ColdApp)
+    }
+
+    pub(super) fn has_trigger(self) -> bool {
+        matches!(self, Self::Trigger | Self::Hot)
     }
 
     pub(super) fn compares_times(self) -> bool {
@@ -136,6 +158,7 @@ impl Workload {
         match self {
             Self::Sysbench | Self::LastUpdateWins | Self::LocalRows => prepare_sysbench(bed).await,
             Self::Mix => bed.both(include_str!("mix.sql")).await,
+            Self::ColdApp => bed.both(include_str!("application.sql")).await,
             Self::Insert | Self::Update | Self::Delete => {
                 let create = "CREATE TABLE readings (id bigint PRIMARY KEY, sensor int,
                                   value numeric(12, 2), note text, at timestamptz)";
@@ -152,17 +175,22 @@ impl Workload {
                 );
             }
         }
-        if self == Self::Trigger {
+        if self.has_trigger() {
             bed.subscriber().await.run(STALLING_TRIGGER).await;
         }
     }
 
     pub(crate) async fn write_backlog(self, bed: &Bed, percent: u32) {
         let full_size = match self {
-            Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
+            Self::Pgbench
+            | Self::Sysbench
+            | Self::Mix
+            | Self::Cold
+            | Self::ColdPgbench
+            | Self::ColdApp => 60_000,
             Self::Short => 15_000,
             Self::Insert | Self::Update | Self::Delete => LARGE_ROWS,
-            Self::Trigger => 10_000,
+            Self::Trigger | Self::Hot => 10_000,
             Self::LastUpdateWins | Self::LocalRows => 30_000,
         };
         let size = full_size * u64::from(percent) / 100;
@@ -173,14 +201,16 @@ impl Workload {
             pgbench(url, &format!("{options} -b {name}")).await;
         };
         match self {
-            Self::Pgbench | Self::Short => script("tpcb-like").await,
+            Self::Pgbench | Self::Short | Self::ColdPgbench | Self::Hot => {
+                script("tpcb-like").await;
+            }
             Self::Trigger | Self::Cold => script("simple-update").await,
             Self::Sysbench | Self::LastUpdateWins | Self::LocalRows => {
                 let options =
                     format!("{SYSBENCH_ROWS} --threads={CLIENTS} --events={size} --time=0 run");
                 sysbench(url, &options).await;
             }
-            Self::Mix => {
+            Self::Mix | Self::ColdApp => {
                 let publisher = bed.publisher().await;
                 publisher.run("SET synchronous_commit = off").await;
                 publisher.run(&format!("CALL run_mix({size})")).await;

@@ -3,6 +3,7 @@
 mod distance;
 mod exclusion;
 mod identity;
+mod late_changes;
 mod names;
 mod parallel;
 mod partitions;

@@ -38,10 +38,10 @@ const ARROWHEAD: &str = "m-6 -4 l6 4 l-6 4";
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fff; --text: #1c1f24; --quiet: #6a727d;
   --line: #d5d9df; --run: #2f6fde; --turn: #9dbdf2; --undone: #d9480f; --open: #8a8f98;
-  --edge: #24292f; --mark: #e3a008; }
+  --late: #8250df; --edge: #24292f; --mark: #e3a008; }
 @media (prefers-color-scheme: dark) { :root { --ground: #14171b; --text: #e4e7eb; --quiet: #97a0ab;
   --line: #343a42; --run: #5b93f5; --turn: #2f4f85; --undone: #f2733a; --open: #6a727d;
-  --edge: #e4e7eb; --mark: #f5c542; } }
+  --late: #c297ff; --edge: #e4e7eb; --mark: #f5c542; } }
 body { margin: 24px; background: var(--ground); color: var(--text);
   font: 14px/1.5 system-ui, sans-serif; }
 h1 { font-size: 20px; } h2 { font-size: 16px; margin-top: 32px; }
@@ -52,6 +52,7 @@ svg text { fill: var(--text); font: 12px system-ui, sans-serif; }
 svg .name { fill: var(--quiet); } svg .rule { stroke: var(--line); }
 .run { fill: var(--run); } .turn { fill: var(--turn); } .undone { fill: var(--undone); }
 .open { fill: var(--open); } svg .number { fill: var(--ground); pointer-events: none; }
+.late { fill: var(--late); } .key.late { background: var(--late); }
 .edge { fill: none; stroke: var(--edge); stroke-width: 1.4; opacity: .9; }
 .marked rect { stroke: var(--mark); stroke-width: 3; }
 .edge.marked { stroke: var(--mark); stroke-width: 2.5; opacity: 1; }
@@ -105,8 +106,9 @@ fn section(recording: &Recording, page: &mut String) {
     let _ = writeln!(page, "<p>{}.</p>", escape(&text::sum(recording)));
     if let Some(lanes) = TimelineBars::of(recording) {
         page.push_str(
-            "<p><span class=\"key run\"></span>statements<span class=\"key turn\"></span>waits \
-             for its turn and commits<span class=\"key undone\"></span>rolled back and \
+            "<p><span class=\"key run\"></span>statements<span class=\"key late\"></span>late \
+             changes<span class=\"key turn\"></span>waits or \
+             commits<span class=\"key undone\"></span>rolled back and \
              retried<span class=\"key open\"></span>open at the end</p>\n",
         );
         drawing(recording, &lanes, page);
@@ -167,7 +169,7 @@ fn axis(lanes: &TimelineBars, bottom: f64, page: &mut String) {
     }
 }
 
-/// From the end of the earlier unit to where the later one was last taken up.
+/// From the end of the earlier unit to the late changes of the later one, or else to its start.
 fn edges(recording: &Recording, lanes: &TimelineBars, page: &mut String) {
     let last = |unit: usize| lanes.bars.iter().rfind(|bar| bar.unit == unit);
     for unit in &recording.units {
@@ -179,7 +181,12 @@ fn edges(recording: &Recording, lanes: &TimelineBars, page: &mut String) {
                 continue;
             };
             let (x1, y1) = (x(lanes, from.to_ms), y(from.worker) + EDGE_Y);
-            let (x2, y2) = (x(lanes, to.from_ms), y(to.worker) + EDGE_Y);
+            let to_ms = if to.has_late_part() {
+                to.resumed_ms
+            } else {
+                to.from_ms
+            };
+            let (x2, y2) = (x(lanes, to_ms), y(to.worker) + EDGE_Y);
             let bend = ((x2 - x1).abs() / 2.0).max(16.0);
             let key = edge.key.as_deref().unwrap_or("order");
             let _ = writeln!(
@@ -200,7 +207,8 @@ fn edges(recording: &Recording, lanes: &TimelineBars, page: &mut String) {
 fn bar(bar: &TimelineBar, unit: Option<&Unit>, lanes: &TimelineBars, page: &mut String) {
     let (from, top) = (x(lanes, bar.from_ms), y(bar.worker));
     let to = (x(lanes, bar.to_ms) - GAP).max(from + SEEN);
-    let counted = x(lanes, bar.counted_ms).clamp(from, to);
+    let [paused, resumed, counted] =
+        [bar.paused_ms, bar.resumed_ms, bar.counted_ms].map(|ms| x(lanes, ms).clamp(from, to));
     let number = bar.unit;
     let what = unit.map(text::transactions).unwrap_or_default();
     let _ = write!(
@@ -210,16 +218,16 @@ fn bar(bar: &TimelineBar, unit: Option<&Unit>, lanes: &TimelineBars, page: &mut 
         bar.from_ms,
         bar.to_ms
     );
-    let pieces = match bar.outcome {
-        AttemptOutcome::Committed => [Some(("run", from, counted)), Some(("turn", counted, to))],
-        AttemptOutcome::Undone => [Some(("undone", from, to)), None],
-        AttemptOutcome::Open => [Some(("open", from, to)), None],
+    let pieces: &[_] = match bar.outcome {
+        AttemptOutcome::Committed => &[
+            ("run", from, paused),
+            ("turn", paused, to),
+            ("late", resumed, counted),
+        ],
+        AttemptOutcome::Undone => &[("undone", from, to)],
+        AttemptOutcome::Open => &[("open", from, to)],
     };
-    for (class, from, to) in pieces
-        .into_iter()
-        .flatten()
-        .filter(|(_, from, to)| to > from)
-    {
+    for (class, from, to) in pieces.iter().filter(|(_, from, to)| to > from) {
         let _ = write!(
             page,
             "<rect class=\"{class}\" x=\"{from:.1}\" y=\"{top}\" width=\"{:.1}\" \
@@ -261,7 +269,11 @@ fn table(recording: &Recording, page: &mut String) {
             escape(&text::transactions(unit)),
             unit.changes,
             escape(&unit.tables.join(", ")),
-            lines(text::edges(unit)),
+            lines(
+                text::list_late_keys(unit)
+                    .chain(text::edges(unit))
+                    .collect()
+            ),
             lines(attempts)
         );
     }
@@ -291,6 +303,9 @@ mod tests {
             for edge in &mut unit.edges {
                 edge.key = Some(evil.to_owned());
             }
+            for late in &mut unit.late_keys {
+                late.key = evil.to_owned();
+            }
             for attempt in &mut unit.attempts {
                 attempt.cause = Some(evil.to_owned());
             }
@@ -308,6 +323,7 @@ mod tests {
         assert_eq!(page.matches("<path class=\"edge\"").count(), 1);
         assert!(page.contains("data-from=\"1\" data-to=\"2\""));
         assert_eq!(page.matches("<rect class=\"undone\"").count(), 1);
+        assert_eq!(page.matches("<rect class=\"late\"").count(), 1);
         assert!(page.contains("prefers-color-scheme: dark"));
     }
 

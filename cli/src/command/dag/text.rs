@@ -52,6 +52,12 @@ pub(super) fn transactions(unit: &Unit) -> String {
     }
 }
 
+/// How many of the unit's changes were late, a line for each key.
+pub(super) fn list_late_keys(unit: &Unit) -> impl Iterator<Item = String> {
+    let keys = unit.late_keys.iter();
+    keys.map(|late| format!("{} late for {}", late.changes, late.key))
+}
+
 /// What the unit waits for, a line for each.
 pub(super) fn edges(unit: &Unit) -> Vec<String> {
     let mut lines = Vec::new();
@@ -76,6 +82,7 @@ pub(super) fn edges(unit: &Unit) -> Vec<String> {
 pub(super) fn attempt(attempt: &Attempt) -> String {
     let mut text = format!("worker {}: sent {} ms", attempt.worker, attempt.sent_ms);
     for (what, ms) in [
+        ("resumed", attempt.resumed_ms),
         ("counted", attempt.counted_ms),
         ("COMMIT sent", attempt.turn_ms),
     ] {
@@ -114,6 +121,9 @@ fn unit(unit: &Unit, text: &mut String) {
             printable(&tables.join(", "))
         }
     );
+    for late in list_late_keys(unit) {
+        let _ = write!(text, "\n        {}", printable(&late));
+    }
     for edge in edges(unit) {
         let _ = write!(text, "\n        waits for {}", printable(&edge));
     }
@@ -134,8 +144,8 @@ fn workers(lanes: &TimelineBars, text: &mut String) {
     } = lanes;
     let _ = write!(
         text,
-        "\nworkers from {from_ms} to {to_ms} ms: = statements, - waits for its turn and commits, x \
-         rolled back, ? open"
+        "\nworkers from {from_ms} to {to_ms} ms: = statements, # late changes, - waits or commits, \
+         x rolled back, ? open"
     );
     for worker in 0..*workers {
         let mut columns = [' '; COLUMNS];
@@ -159,14 +169,15 @@ stream shop lane 0: 7 transactions in 3 units, recorded for 140 ms
    1  NO_CONFLICT  0/10 xid 16: 3 changes of public.a<b
         worker 0: sent 100 ms, counted 104 ms, COMMIT sent 104 ms, committed 110 ms
    2  CONFLICT     0/20 xid 32: 3 changes of public.a<b
+        1 late for public.a<b (a_pkey)
         waits for 1: public.a<b (a_pkey)
         worker 1: sent 100 ms, counted 103 ms, called back 105 ms (not_found)
-        worker 0: sent 110 ms, committed 120 ms
+        worker 0: sent 110 ms, resumed 116 ms, counted 118 ms, committed 120 ms
    3  CONFLICT     0/30 xid 48, 0/40 xid 64, 0/50 xid 80 and 2 more: 3 changes of public.a<b
         waits for an earlier unit: one of them runs alone
         worker 1: sent 115 ms, still open
-workers from 100 to 140 ms: = statements, - waits for its turn and commits, x rolled back, ? open
-   0 |========------------====================                                        |
+workers from 100 to 140 ms: = statements, # late changes, - waits or commits, x rolled back, ? open
+   0 |========------------========----####----                                        |
    1 |xxxxxxxxxx                    ??????????????????????????????????????????????????|";
         assert_eq!(lane("shop", &recorded()), expected);
     }

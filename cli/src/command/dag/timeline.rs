@@ -25,12 +25,23 @@ pub(crate) struct TimelineBar {
     pub(crate) worker: usize,
     /// When the worker took it up.
     pub(crate) from_ms: u64,
+    /// When its early changes were through. Without a split, this equals `counted_ms`.
+    pub(crate) paused_ms: u64,
+    /// When its late changes began. Without a split, this equals `counted_ms`.
+    pub(crate) resumed_ms: u64,
     /// When its statements were through: from here on it waited for its turn and committed.
     pub(crate) counted_ms: u64,
     /// When it ended.
     pub(crate) to_ms: u64,
     /// How it went.
     pub(crate) outcome: AttemptOutcome,
+}
+
+impl TimelineBar {
+    /// Whether the attempt was split, and applied its late changes separately.
+    pub(super) fn has_late_part(&self) -> bool {
+        self.paused_ms < self.counted_ms
+    }
 }
 
 /// The bars of a recording.
@@ -60,13 +71,18 @@ impl TimelineBars {
             let busy_until = &mut busy_until[attempt.worker];
             let to_ms = attempt.ended_ms.unwrap_or(recording.duration_ms);
             let from_ms = attempt.sent_ms.max(*busy_until).min(to_ms);
-            let counted_ms = attempt.counted_ms.unwrap_or(to_ms);
+            let counted_ms = attempt.counted_ms.unwrap_or(to_ms).clamp(from_ms, to_ms);
+            let early_end_ms = attempt.early_ms.map(|early_ms| from_ms + early_ms);
+            let paused_ms = early_end_ms.map_or(counted_ms, |end_ms| end_ms.min(counted_ms));
+            let resumed_ms = attempt.resumed_ms.unwrap_or(counted_ms);
             *busy_until = to_ms.max(*busy_until);
             bars.push(TimelineBar {
                 unit,
                 worker: attempt.worker,
                 from_ms,
-                counted_ms: counted_ms.clamp(from_ms, to_ms),
+                paused_ms,
+                resumed_ms: resumed_ms.clamp(paused_ms, counted_ms),
+                counted_ms,
                 to_ms,
                 outcome: match attempt.end.as_str() {
                     "committed" => AttemptOutcome::Committed,
@@ -98,12 +114,16 @@ impl TimelineBars {
         let column = |ms| (self.place(ms) * width as f64) as usize;
         let from = column(bar.from_ms).min(width.saturating_sub(1));
         let to = column(bar.to_ms).max(from + 1);
-        let counted = column(bar.counted_ms).max(from + 1);
+        let paused = column(bar.paused_ms).max(from + 1);
+        // Late changes often take less time than one column stands for.
+        let resumed = column(bar.resumed_ms).min(to - 1).max(paused);
+        let late = resumed..column(bar.counted_ms).max(resumed + 1);
         for (place, drawn) in columns.iter_mut().enumerate().take(to).skip(from) {
             *drawn = match bar.outcome {
                 AttemptOutcome::Undone => 'x',
                 AttemptOutcome::Open => '?',
-                AttemptOutcome::Committed if place < counted => '=',
+                AttemptOutcome::Committed if place < paused => '=',
+                AttemptOutcome::Committed if bar.has_late_part() && late.contains(&place) => '#',
                 AttemptOutcome::Committed => '-',
             };
         }
@@ -129,7 +149,7 @@ mod tests {
             [
                 (1, 0, 100, 104, 110),
                 (2, 1, 100, 103, 105),
-                (2, 0, 110, 120, 120),
+                (2, 0, 110, 118, 120),
                 (3, 1, 115, 140, 140),
             ]
         );

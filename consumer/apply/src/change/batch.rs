@@ -116,7 +116,7 @@ impl Sharing {
 /// The unit's UPDATEs and DELETEs of foldable tables with many partitions.
 fn count_custom_plans(unit: &Unit) -> usize {
     let mut count = 0;
-    for piece in unit.transactions.iter().flat_map(|one| &one.pieces) {
+    for piece in unit.pieces() {
         for change in piece.changes() {
             if !matches!(change, Change::Insert { .. })
                 && let Some(mapped) = table_of(change, piece.targets())

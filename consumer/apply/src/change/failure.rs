@@ -79,6 +79,17 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// The relation whose unique index or exclusion constraint has refused a row, if one has.
+    pub(crate) fn find_collision(&self) -> Option<&str> {
+        let relation = match self {
+            Self::Server { relation, .. } => relation.as_deref()?,
+            Self::Batch { relation, .. } => relation,
+            Self::Missing { .. } | Self::Build { .. } => return None,
+        };
+        // `unique_violation` and `exclusion_violation`.
+        matches!(self.sqlstate()?, "23505" | "23P01").then_some(relation)
+    }
+
     /// The primary message, for a line in the log.
     pub fn message(&self) -> String {
         match self {

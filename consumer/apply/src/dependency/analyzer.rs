@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
 use crate::dependency::footprint::{Access, Scope, SpaceId, Touch};
+use crate::keyplan::touch::AccessSet;
 use crate::transaction::unit::UnitId;
 
 /// The largest capacity of a committed unit's key list that is kept for reuse.
@@ -72,6 +73,13 @@ pub struct Edge {
     pub unit: UnitId,
     /// The table or index of the first key on which the two units were found to conflict.
     pub space: SpaceId,
+}
+
+impl Edge {
+    /// Whether one of the two units runs alone or has no keys, so that no change can overtake.
+    pub(crate) fn delays_all(self) -> bool {
+        self.space == LANE.space
+    }
 }
 
 /// The result of analyzing one unit.
@@ -166,6 +174,16 @@ impl ConflictHash {
             dependence,
             predecessors,
         }
+    }
+
+    /// How the uncommitted units use this key.
+    pub(super) fn find_uses(&self, key: u64) -> AccessSet {
+        let uses = |entry: &KeyEntry| AccessSet {
+            is_written: entry.writer.is_some(),
+            is_read: !entry.readers.is_empty(),
+            is_freed: !entry.freers.is_empty(),
+        };
+        self.entries.get(&key).map(uses).unwrap_or_default()
     }
 
     fn record_touch(

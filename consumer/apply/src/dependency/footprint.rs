@@ -3,24 +3,22 @@
 //! A key is a 64-bit hash of a change's values and of objects in the subscriber's catalog
 //! ([`crate::table::keys`]). Values that the database considers equal always have the same key.
 //! Different values may share a key too. [`crate::dependency::analyzer`] turns keys into
-//! dependencies, and [`OldValues`] supplies the old values that a change does not include.
+//! dependencies.
 //!
 //! It is always safe to give more values the same key, to touch a whole table, or to report that
 //! the keys are unknown ([`Scope::Lane`]). Each of these only makes more units wait.
 
-pub(crate) mod ask;
 mod trace;
 
-use crate::keyplan::old::{NoOldValues, OldValues};
 use crate::keyplan::plan::Plan;
 use crate::keyplan::reason::SerialReason;
 pub use crate::keyplan::touch::{Access, Scope, SpaceId, Touch};
-pub use ask::old_row;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use self::trace::TraceScratch;
+use super::traded_values::TradedValues;
 use crate::keyplan::firing::FiringOperation;
 use crate::keyplan::plan::SignatureSubject;
 use crate::transaction::prepared;
@@ -42,8 +40,10 @@ pub struct Footprint {
     pub serial_transactions: u64,
     /// The index in `serial` of the current transaction's first entry.
     serial_from: usize,
-    /// The last table key that was added as a read. It avoids a duplicate for each row.
-    last_table: Option<u64>,
+    /// The tables whose new unique values wait for the changes that may have freed them.
+    pub traded: TradedValues,
+    /// For each change that [`add`] has seen, the index in `touches` at which its keys end.
+    change_ends: Vec<usize>,
     /// The id of the last mapping that was compared with `signatures`.
     last_mapped: u64,
     signatures: HashMap<SignatureSubject, u64>,
@@ -57,12 +57,24 @@ impl Footprint {
         self.scope = Scope::Keys;
         self.serial.clear();
         self.serial_transactions = 0;
-        self.last_table = None;
+        self.change_ends.clear();
+    }
+
+    /// Assigns the keys that were added since the last call to the next change.
+    pub(super) fn end_change(&mut self) {
+        self.change_ends.push(self.touches.len());
+    }
+
+    /// The keys of each change, in order. Empty if the unit has only keys for whole tables.
+    pub(super) fn list_changes(&self) -> impl Iterator<Item = &[Touch]> {
+        let starts = std::iter::once(&0).chain(&self.change_ends);
+        let ranges = starts.zip(&self.change_ends);
+        ranges.map(|(&start, &end)| &self.touches[start..end])
     }
 }
 
 /// Adds the transaction's conflict keys to `footprint`.
-pub fn add(transaction: &Transaction, old: &mut dyn OldValues, footprint: &mut Footprint) {
+pub fn add(transaction: &Transaction, footprint: &mut Footprint) {
     footprint.serial_from = footprint.serial.len();
     if let Some(gid) = &transaction.gid {
         footprint.touches.push(prepared::touch_gid(gid));
@@ -73,7 +85,8 @@ pub fn add(transaction: &Transaction, old: &mut dyn OldValues, footprint: &mut F
             footprint.alone = SpaceId(0);
         }
         for change in piece.changes() {
-            trace::add_change(change, piece.targets(), old, footprint);
+            trace::add_change(change, piece.targets(), footprint);
+            footprint.end_change();
         }
     }
     let is_serial = footprint.serial.len() > footprint.serial_from;
@@ -91,7 +104,7 @@ pub fn add_tables(piece: &Piece, footprint: &mut Footprint) {
     for change in piece.changes() {
         let Some((operation, table)) = FiringOperation::of(change) else {
             // A TRUNCATE touches whole tables anyway.
-            trace::add_change(change, targets, &mut NoOldValues, footprint);
+            trace::add_change(change, targets, footprint);
             continue;
         };
         let table = table as usize;

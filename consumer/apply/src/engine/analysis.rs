@@ -1,34 +1,36 @@
 //! Dependency analysis: finds each unit's conflict keys, and the units that it must wait for.
 //!
-//! Units are analyzed in commit order. `dependency::footprint` computes the keys of a transaction,
-//! with old values that the resolver has read from the subscriber. `ConflictHash` then maps each
-//! key to the uncommitted units that use it.
+//! Units are analyzed in commit order. `dependency::footprint` computes the keys of each change,
+//! and `ConflictHash` maps each key to the uncommitted units that use it. `dependency::late` then
+//! marks the changes that must wait for those.
 
 use std::sync::Arc;
 
-use walbraid_schemas::lsn::Lsn;
-
 use super::Config;
 use super::coordinator::{CommitCoordinator, CommittedUnit};
-use super::counters::Tally;
+use super::counters::{CommitTime, Tally};
 use super::entry::UnitEntry;
+use super::splitting::{is_crowded, may_reorder};
 use super::touches::{OpenUnitTables, UnitTouches};
+use crate::change::failure::Failure;
 use crate::dependency::analyzer::{ConflictHash, Dependence, Edge, LANE};
 use crate::dependency::dag::Dag;
 use crate::dependency::footprint::{self, Footprint, Scope};
-use crate::old_values::resolver::Resolver;
-use crate::protocol::action::Action;
-use crate::schedule::scheduler::Scheduler;
+use crate::dependency::late::LateChanges;
+use crate::schedule::pace::PoolState;
 use crate::transaction::prepared;
 use crate::transaction::unit::{Piece, Unit};
-use crate::transaction::window::Window;
 
 #[derive(Debug)]
 pub(super) struct AnalyzedUnit {
     pub(super) entry: UnitEntry,
     pub(super) predecessors: Vec<Edge>,
-    /// False if no keys were computed, and the unit simply follows all earlier ones.
+    /// The changes that depend on the predecessors, whether or not the unit can be split.
+    pub(super) late: Arc<LateChanges>,
+    /// False if the unit simply follows all earlier ones on a single worker.
     pub(super) has_keys: bool,
+    /// Smaller units would overlap better.
+    pub(super) is_crowded: bool,
 }
 
 #[derive(Debug)]
@@ -38,45 +40,20 @@ pub(super) struct DependencyAnalyzer {
     footprint: Footprint,
     /// A unit above this size gets one conflict key for each table, instead of keys for its rows.
     unit_bytes_max: usize,
-    pub(super) resolver: Resolver,
+    /// More than one worker may ever get units.
+    has_several_workers: bool,
     pub(super) tally: Tally,
 }
 
 impl DependencyAnalyzer {
-    pub(super) fn new(config: &Config, applied: Lsn) -> Self {
-        let unit_bytes_max = config.in_flight.bytes_max;
-        let mut resolver = Resolver::new(config.resolver, config.conflict_keys_max, unit_bytes_max);
-        resolver.restart(applied);
+    pub(super) fn new(config: &Config) -> Self {
         Self {
             hash: ConflictHash::new(config.conflict_keys_max),
             footprint: Footprint::default(),
-            unit_bytes_max,
-            resolver,
+            unit_bytes_max: config.in_flight.bytes_max,
+            has_several_workers: config.workers.most() > 1,
             tally: Tally::default(),
         }
-    }
-
-    /// Requests the old values that the window's transactions need, and returns how many of the
-    /// oldest ones wait for no answer. `usize::MAX` means all, as with one worker or transaction.
-    pub(super) fn count_ready(
-        &mut self,
-        now_ms: u64,
-        window: &Window,
-        units: &CommitCoordinator,
-        workers: usize,
-        actions: &mut Vec<Action>,
-    ) -> usize {
-        if !self.resolver.is_enabled() {
-            return usize::MAX;
-        }
-        if workers == 1 {
-            self.resolver.rest();
-            return usize::MAX;
-        }
-        if units.is_empty() && window.len() == 1 {
-            return usize::MAX;
-        }
-        self.resolver.ready(now_ms, window, actions)
     }
 
     /// Analyzes the next unit, which follows the uncommitted units in `earlier`.
@@ -84,25 +61,37 @@ impl DependencyAnalyzer {
         &mut self,
         unit: Unit,
         earlier: &CommitCoordinator,
-        scheduler: &Scheduler,
+        pool: PoolState,
     ) -> AnalyzedUnit {
         let is_large = unit.is_open() || unit.size_bytes() > self.unit_bytes_max;
         // A single worker needs no keys, because its connection keeps the order. But if a unit is
         // large, a second worker may join to run others beside it.
-        let needs_keys = scheduler.effective() > 1
-            || scheduler.most() > 1 && (is_large || earlier.iter().any(|entry| entry.is_large));
-        let open_tables = self.find_keys(&unit, is_large, needs_keys);
+        let has_keys = pool.workers > 1
+            || self.has_several_workers && (is_large || earlier.iter().any(|one| one.is_large));
+        // The units of a worker that joins for a trial can overtake only units that have keys.
+        let open_tables = self.find_keys(&unit, is_large, has_keys || pool.is_on_trial);
+        self.footprint.traded.count_unit();
         let footprint = &self.footprint;
+        let is_marked = has_keys && !earlier.is_empty() && footprint.scope == Scope::Keys;
+        let late = is_marked.then(|| LateChanges::find(footprint, &self.hash));
+        let late = Arc::new(late.unwrap_or_default());
         let analysis = self
             .hash
             .analyze(unit.id, &footprint.scope, &footprint.touches);
-        if needs_keys {
+        if has_keys {
+            let is_head = earlier.is_empty();
             self.tally
-                .count_analyzed(&unit, footprint, &analysis, earlier.is_empty());
+                .count_analyzed(&unit, footprint, &analysis, &late, is_head);
         } else {
             self.tally.count_in_order(&unit);
         }
-        self.resolver.taken(unit.transactions.len());
+        let is_late = analysis.dependence == Dependence::Conflict && late.count() > 0;
+        let may_split = is_late && may_reorder(&unit);
+        let is_crowded = match analysis.dependence {
+            // One transaction may be enough to make the whole unit run alone.
+            Dependence::Unknown => true,
+            _ => is_late && (!may_split || is_crowded(&unit, &late, pool.workers)),
+        };
         let touches = match analysis.dependence {
             Dependence::Unknown | Dependence::Barrier => UnitTouches::everything(),
             Dependence::NoConflict | Dependence::Conflict => UnitTouches {
@@ -113,10 +102,14 @@ impl DependencyAnalyzer {
         let mut entry = UnitEntry::new(Arc::new(unit), touches, analysis.dependence);
         entry.open_tables = open_tables;
         entry.is_large = is_large;
+        entry.late = (may_split && late.is_partial()).then(|| Arc::clone(&late));
+        entry.workers = pool.workers;
         AnalyzedUnit {
             entry,
             predecessors: analysis.predecessors,
-            has_keys: needs_keys,
+            late,
+            has_keys,
+            is_crowded,
         }
     }
 
@@ -135,9 +128,8 @@ impl DependencyAnalyzer {
             footprint.touches.push(LANE);
         } else if unit.is_only_kept() || !is_large {
             for transaction in &unit.transactions {
-                footprint::add(transaction, self.resolver.at(transaction), footprint);
+                footprint::add(transaction, footprint);
             }
-            return None;
         } else if unit.is_open() {
             open_tables = Some(OpenUnitTables::collect(unit, footprint));
             footprint.clear();
@@ -152,7 +144,6 @@ impl DependencyAnalyzer {
             }
             footprint.serial_transactions = unit.transactions.len() as u64;
         }
-        self.resolver.pass(unit, is_large);
         open_tables
     }
 
@@ -163,7 +154,7 @@ impl DependencyAnalyzer {
         }
     }
 
-    /// Rebuilds the DAG, after the head was split, or an open unit was dropped or fully read.
+    /// Rebuilds the DAG, after the head was divided, or an open unit was dropped or fully read.
     pub(super) fn rebuild_dag(&mut self, units: &CommitCoordinator, dag: &mut Dag) {
         self.hash.clear();
         dag.clear();
@@ -173,10 +164,21 @@ impl DependencyAnalyzer {
         }
     }
 
-    pub(super) fn remove_unit(&mut self, committed: &CommittedUnit) {
+    pub(super) fn remove_unit(&mut self, committed: &CommittedUnit, time: CommitTime) {
         self.hash.committed(committed.unit.id);
-        self.resolver.applied(committed.ending.end_lsn);
-        self.tally.busy_us += committed.busy_us;
+        self.tally.count_commit(committed, time);
+    }
+
+    /// Notes that a unit failed ahead of its turn. If it collided with a unique value, an earlier
+    /// unit may have been about to free that value.
+    pub(super) fn count_collision(&mut self, unit: &Unit, failure: &Failure) {
+        let Some(relation) = failure.find_collision() else {
+            return;
+        };
+        let mut targets = unit.pieces().flat_map(|piece| piece.targets()).flatten();
+        if let Some(mapped) = targets.find(|mapped| mapped.relation().sql() == relation) {
+            self.footprint.traded.count_rerun(mapped.conflict().table());
+        }
     }
 
     pub(super) fn count_touches(&self) -> usize {

@@ -19,9 +19,6 @@ pub struct Config {
     pub workers: Workers,
     /// The most uses of conflict keys by all uncommitted units. A unit beyond that runs alone.
     pub conflict_keys_max: usize,
-    /// Whether to read from the subscriber the old values that pgoutput omits. That happens only
-    /// while several workers apply.
-    pub resolver: bool,
     /// The action to take if an UPDATE or DELETE finds no row.
     pub on_missing: OnMissing,
     /// How large a unit may grow when the lane is behind.
@@ -50,7 +47,6 @@ impl Config {
             stream: String::new(),
             workers: Workers::Fixed(1),
             conflict_keys_max: 1 << 20,
-            resolver: true,
             on_missing: OnMissing::Skip,
             group: GroupLimits {
                 transactions_max: 256,

@@ -15,7 +15,10 @@ use walbraid_schemas::lsn::Lsn;
 
 use self::blocked_head::BlockedHeadTimer;
 pub(super) use self::rollback::{CountVerdict, FailedUnit};
-use super::entry::{AttemptId, UnitEntry};
+use super::entry::{AttemptId, AttemptPart, UnitEntry};
+use super::touches::UnitTouches;
+use crate::dependency::analyzer::Dependence;
+use crate::dependency::dag::Dag;
 use crate::mapping::MappingError;
 use crate::protocol::action::Action;
 use crate::schedule::commit_order::{self, Progress};
@@ -24,7 +27,7 @@ use crate::transaction::state::{State, Step};
 use crate::transaction::unit::{Ending, Transaction, Unit, UnitId};
 use crate::transaction::window::Window;
 
-/// The distance between unit ids. The parts of a split unit take the ids in between.
+/// The distance between unit ids. The parts of a failed unit take the ids in between.
 const ID_STRIDE: u64 = 1 << 20;
 
 /// The oldest unit that waits to be sent to a worker.
@@ -42,7 +45,10 @@ pub(super) struct CommittedUnit {
     pub(super) ending: Ending,
     /// The number of its changes, including those that arrived while it ran.
     pub(super) changes: usize,
-    pub(super) busy_us: u64,
+    /// How many workers got units when it was formed.
+    pub(super) workers: usize,
+    /// All of its changes waited for an earlier unit.
+    pub(super) has_waited: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +59,29 @@ pub(super) struct CommitCoordinator {
 }
 
 impl CommitCoordinator {
+    /// Orders the late changes of each split unit whose predecessors have committed.
+    pub(super) fn resume_units(
+        &mut self,
+        dag: &Dag,
+        scheduler: &mut Scheduler,
+        actions: &mut Vec<Action>,
+    ) {
+        for entry in &mut self.units {
+            if let Some(attempt) = &mut entry.attempt
+                && attempt.part == AttemptPart::Early
+                && dag.predecessors(entry.unit.id).is_empty()
+                && let Some(worker) = scheduler.worker(attempt.worker)
+            {
+                attempt.part = AttemptPart::Late;
+                actions.push(Action::Resume {
+                    worker: attempt.worker,
+                    run: worker.run,
+                    unit: entry.unit.id,
+                });
+            }
+        }
+    }
+
     /// Sends COMMIT for each executed unit whose turn has come. Returns whether it sent any.
     pub(super) fn release_commits(
         &mut self,
@@ -93,7 +122,6 @@ impl CommitCoordinator {
     pub(super) fn remove_head(
         &mut self,
         id: AttemptId,
-        busy_us: u64,
         scheduler: &mut Scheduler,
     ) -> Option<CommittedUnit> {
         let head = self.units.front_mut()?;
@@ -108,9 +136,11 @@ impl CommitCoordinator {
         worker.committed = ending.end_lsn;
         Some(CommittedUnit {
             changes: head.change_count(),
+            workers: head.workers,
+            has_waited: attempt.part == AttemptPart::Whole
+                && (head.dependence != Dependence::NoConflict || head.must_run_in_order()),
             unit: head.unit,
             ending,
-            busy_us,
         })
     }
 
@@ -126,16 +156,18 @@ impl CommitCoordinator {
     }
 
     /// Replaces the head, which must not be on a worker, by one unit for each of its transactions.
-    /// Each new unit gets all the conflict keys of the head.
+    /// They run in order. The last one gets the head's conflict keys, so later units wait for all.
     pub(super) fn split_head(&mut self) {
-        let Some(head) = self.units.pop_front() else {
+        let Some(mut head) = self.units.pop_front() else {
             return;
         };
         for (number, transaction) in head.unit.transactions.iter().enumerate().rev() {
             let id = UnitId(head.unit.id.0 + 1 + number as u64);
             let transactions = vec![transaction.clone()];
             let unit = Arc::new(Unit { id, transactions });
-            let entry = UnitEntry::new(unit, head.touches.clone(), head.dependence);
+            let touches: UnitTouches = std::mem::take(&mut head.touches);
+            let mut entry = UnitEntry::new(unit, touches, head.dependence);
+            entry.is_serial = true;
             self.units.push_front(entry);
         }
     }
@@ -238,8 +270,6 @@ mod tests {
     use walbraid_schemas::error::StopKind;
 
     use super::*;
-    use crate::dependency::analyzer::Dependence;
-    use crate::engine::touches::UnitTouches;
     use crate::engine::{Config, Engine};
     use crate::protocol::event::Event;
 

@@ -11,8 +11,10 @@ use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
+use super::coordinator::CommittedUnit;
 use crate::dependency::analyzer::{Analysis, Dependence, Edge, LANE};
 use crate::dependency::footprint::{self, Footprint, Scope, SpaceId};
+use crate::dependency::late::LateChanges;
 use crate::keyplan::reason::SerialReason;
 use crate::transaction::unit::{Transaction, Unit};
 
@@ -35,6 +37,15 @@ pub struct Tally {
     pub behind_alone: u64,
     /// The total time that connections spent on committed units.
     pub busy_us: u64,
+    /// The part of `busy_us` for units that were formed for several workers.
+    pub parallel_us: u64,
+    /// The part of `parallel_us` that could not overlap with earlier units: late changes, commits,
+    /// and units that waited as a whole.
+    pub serial_us: u64,
+    /// The changes of analyzed units.
+    pub changes: u64,
+    /// Those that depended on a change of an uncommitted unit.
+    pub late_changes: u64,
     /// The number of analyzed transactions.
     analyzed: u64,
     /// The commit LSN of the newest transaction that was counted.
@@ -44,6 +55,13 @@ pub struct Tally {
     tables: HashMap<SpaceId, TableTally>,
     keys: HashMap<SpaceId, KeyTally>,
     serial: HashMap<(SpaceId, SerialReason), SerialTally>,
+}
+
+/// The times of `Event::Committed`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CommitTime {
+    pub(super) busy_us: u64,
+    pub(super) late_us: u64,
 }
 
 /// The counts of the analyzed transactions that change one table.
@@ -75,6 +93,8 @@ pub struct KeyTally {
     pub key: Named,
     /// The number of transactions.
     pub transactions: u64,
+    /// The number of their changes that were late because of it.
+    pub changes: u64,
 }
 
 /// The count of transactions that ran alone, or had one conflict key for a whole table or index.
@@ -124,14 +144,26 @@ impl Tally {
         self.in_order += self.count_unit(unit).len() as u64;
     }
 
-    /// Counts an analyzed unit. A new head (`is_head`) runs at once whatever its keys are, and may
-    /// have had no old values read, so its keys for whole tables or indexes do not count as serial.
-    /// Later units that wait for it are counted under the key that they wait for.
+    pub(super) fn count_commit(&mut self, committed: &CommittedUnit, time: CommitTime) {
+        self.busy_us += time.busy_us;
+        if committed.workers > 1 {
+            self.parallel_us += time.busy_us;
+            self.serial_us += match committed.has_waited {
+                true => time.busy_us,
+                false => time.late_us,
+            };
+        }
+    }
+
+    /// Counts an analyzed unit. A new head (`is_head`) runs at once whatever its keys are, so its
+    /// keys for whole tables or indexes do not count as serial. Later units that wait for it are
+    /// counted under the key that they wait for.
     pub(super) fn count_analyzed(
         &mut self,
         unit: &Unit,
         footprint: &Footprint,
         analysis: &Analysis,
+        late: &LateChanges,
         is_head: bool,
     ) {
         let dependence = analysis.dependence;
@@ -142,6 +174,8 @@ impl Tally {
         let transactions = uncounted.len() as u64;
         self.transactions[dependence as usize] += transactions;
         self.count_tables(uncounted, dependence);
+        self.changes += unit.change_count() as u64;
+        self.late_changes += late.count() as u64;
         if !is_head {
             self.count_serial_keys(unit, footprint, uncounted.len());
         }
@@ -149,7 +183,7 @@ impl Tally {
             Dependence::NoConflict if is_head => {}
             Dependence::NoConflict | Dependence::Conflict => {
                 self.serial_transactions += footprint.serial_transactions.min(transactions);
-                self.count_waits(unit, &analysis.predecessors, transactions);
+                self.count_waits(unit, &analysis.predecessors, late, transactions);
             }
             Dependence::Unknown | Dependence::Barrier => {
                 self.serial_transactions += transactions;
@@ -207,29 +241,32 @@ impl Tally {
         }
     }
 
-    fn count_waits(&mut self, unit: &Unit, predecessors: &[Edge], transactions: u64) {
-        for (place, Edge { space, .. }) in predecessors.iter().enumerate() {
-            let mut before = predecessors.iter().take(place);
-            if before.any(|before| before.space == *space) {
-                continue;
-            }
-            if *space == LANE.space {
+    fn count_waits(&mut self, unit: &Unit, edges: &[Edge], late: &LateChanges, transactions: u64) {
+        let mut changes_by_space: HashMap<SpaceId, usize> =
+            edges.iter().map(|edge| (edge.space, 0)).collect();
+        changes_by_space.extend(late.keys.iter().map(|key| (key.space, key.changes)));
+        for (space, changes) in changes_by_space {
+            if space == LANE.space {
                 self.behind_alone += transactions;
                 continue;
             }
             let is_full = self.keys.len() >= SPACES_MAX;
-            let tally = match self.keys.entry(*space) {
+            let tally = match self.keys.entry(space) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(_) if is_full => continue,
                 Entry::Vacant(new) => {
-                    let Some(key) = find_name(unit, *space) else {
+                    let Some(key) = find_name(unit, space) else {
                         continue;
                     };
-                    let transactions = 0;
-                    new.insert(KeyTally { key, transactions })
+                    new.insert(KeyTally {
+                        key,
+                        transactions: 0,
+                        changes: 0,
+                    })
                 }
             };
             tally.transactions += transactions;
+            tally.changes += changes as u64;
         }
     }
 

@@ -1,16 +1,17 @@
 //! The scheduler's pass over the uncommitted units: sends each one that may run to a worker.
 //!
 //! `schedule::scheduler` explains which worker may take a unit. This module combines that rule with
-//! the DAG, and decides whether an attempt is *in order* (`schedule::commit_order`).
+//! the DAG, and decides whether an attempt is *in order* (`schedule::commit_order`). A unit is
+//! split only if its predecessors may still be running when it starts on the chosen worker.
 
 use std::sync::Arc;
 
 use super::coordinator::CommitCoordinator;
-use super::entry::{UnitAttempt, UnitEntry};
+use super::entry::{AttemptPart, UnitAttempt, UnitEntry};
 use super::lanes::{is_settled, waits_for_peer};
 use super::retries::RetryTracker;
 use crate::dependency::dag::Dag;
-use crate::protocol::action::Action;
+use crate::protocol::action::{Action, Overlap};
 use crate::schedule::commit_order::{self, Commit, OnMissing};
 use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::scheduler::{Bound, Scheduler, WorkerId};
@@ -62,6 +63,24 @@ impl EarlierUnits {
     }
 }
 
+/// Where a unit may run.
+#[derive(Clone, Copy, Debug)]
+struct Placement {
+    /// The units that it must follow if it runs whole.
+    predecessors: EarlierUnits,
+    /// Its early changes may run on any worker.
+    may_split: bool,
+}
+
+impl Placement {
+    fn bound(self) -> Bound {
+        match self.may_split {
+            true => Bound::Free,
+            false => self.predecessors.bound(),
+        }
+    }
+}
+
 impl Scheduler {
     /// Sends every unit that may run now, oldest first. Returns whether it sent any.
     pub(super) fn dispatch(
@@ -81,10 +100,10 @@ impl Scheduler {
                     break;
                 }
                 if (index > 0 || !rules.is_head_paused)
-                    && let Some(worker) =
-                        self.place(find_bound(entry, earlier, units, rules), entry.size_bytes)
+                    && let Some(placement) = find_placement(entry, earlier, units, rules)
+                    && let Some(worker) = self.place(placement.bound(), entry.size_bytes)
                     && let Some(entry) = units.get_mut(index)
-                    && let Some(run) = self.start_attempt(entry, worker, earlier, rules)
+                    && let Some(run) = self.start_attempt(entry, worker, earlier, placement, rules)
                 {
                     actions.push(run);
                     has_sent = true;
@@ -102,9 +121,17 @@ impl Scheduler {
         entry: &mut UnitEntry,
         worker: WorkerId,
         earlier: EarlierUnits,
+        placement: Placement,
         rules: &DispatchRules<'_>,
     ) -> Option<Action> {
         let is_next = earlier.precede_on(worker);
+        let overlap = if is_next {
+            Overlap::None
+        } else if placement.predecessors.precede_on(worker) {
+            Overlap::Whole
+        } else {
+            Overlap::Split(entry.late.clone()?)
+        };
         let is_in_order = is_next && is_settled(rules.lanes, &entry.unit);
         let commit = commit_order::mode(is_in_order, rules.on_missing);
         let commit_sent = commit == Commit::InBurst;
@@ -117,6 +144,10 @@ impl Scheduler {
             worker,
             is_in_order,
             is_unsettled: is_next && !is_in_order,
+            part: match overlap {
+                Overlap::None | Overlap::Whole => AttemptPart::Whole,
+                Overlap::Split(_) => AttemptPart::Early,
+            },
             commit_sent,
         });
         if entry.unit.is_open() {
@@ -128,33 +159,41 @@ impl Scheduler {
             run: queue.run,
             unit: Arc::clone(&entry.unit),
             commit,
+            overlap,
             singly: first.is_some_and(|first| first.commit_lsn <= rules.retries.singly_until()),
             examine_until: rules.retries.examines(&entry.unit),
         })
     }
 }
 
-/// Finds where a unit may run. It must follow its predecessors in the DAG, or all `earlier` units
-/// if it has to run in order.
-fn find_bound(
+/// Finds where a unit may run, if anywhere. It must follow its predecessors in the DAG, or all
+/// `earlier` units if it has to run in order.
+fn find_placement(
     entry: &UnitEntry,
     earlier: EarlierUnits,
     units: &CommitCoordinator,
     rules: &DispatchRules<'_>,
-) -> Bound {
+) -> Option<Placement> {
     let unit = &entry.unit;
     if unit.mapping_error().is_some() || entry.lacks_pieces() || waits_for_peer(rules.lanes, unit) {
-        return Bound::Nowhere;
+        return None;
     }
     if earlier == EarlierUnits::None || entry.must_run_in_order() {
-        return earlier.bound();
+        return Some(Placement {
+            predecessors: earlier,
+            may_split: false,
+        });
     }
+    let edges = rules.dag.predecessors(unit.id);
     let mut predecessors = EarlierUnits::None;
-    for edge in rules.dag.predecessors(unit.id) {
+    for edge in edges {
         predecessors = predecessors.add(units.position(edge.unit).and_then(|at| units.get(at)));
         if predecessors == EarlierUnits::Scattered {
             break;
         }
     }
-    predecessors.bound()
+    Some(Placement {
+        predecessors,
+        may_split: entry.late.is_some() && !edges.iter().any(|edge| edge.delays_all()),
+    })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::extent::SentPieces;
 use super::touches::{OpenUnitTables, UnitTouches};
 use crate::dependency::analyzer::Dependence;
+use crate::dependency::late::LateChanges;
 use crate::protocol::action::Action;
 use crate::schedule::scheduler::{Scheduler, WorkerId};
 use crate::transaction::state::{State, Step};
@@ -27,7 +28,18 @@ pub(super) struct UnitAttempt {
     pub(super) is_in_order: bool,
     /// The attempt follows this lane's earlier units, but other lanes may not have caught up.
     pub(super) is_unsettled: bool,
+    pub(super) part: AttemptPart,
     pub(super) commit_sent: bool,
+}
+
+/// Which of a unit's changes its worker may apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AttemptPart {
+    /// All of them, in their order.
+    Whole,
+    Early,
+    /// The late ones too, as the unit's predecessors have committed.
+    Late,
 }
 
 #[derive(Debug)]
@@ -39,13 +51,17 @@ pub(super) struct UnitEntry {
     pub(super) dependence: Dependence,
     /// The unit must run in order: its keys are unknown or too many, or it failed, missed rows, or
     /// was rolled back to release its locks.
-    is_serial: bool,
+    pub(super) is_serial: bool,
     /// The unit was open when it was formed, or is too large to get conflict keys for its rows.
     pub(super) is_large: bool,
     /// The unit truncates a table. That blocks the table's readers on the subscriber until it
     /// commits, so it must not start before its turn.
     truncates: bool,
     pub(super) touches: UnitTouches,
+    /// The changes that must wait for the unit's predecessors, if the others may run before.
+    pub(super) late: Option<Arc<LateChanges>>,
+    /// How many workers got units when this one was formed.
+    pub(super) workers: usize,
     /// The tables that an open unit has changed so far.
     pub(super) open_tables: Option<OpenUnitTables>,
     /// `None` while no worker has the unit.
@@ -75,6 +91,8 @@ impl UnitEntry {
             dependence,
             is_serial: false,
             touches,
+            late: None,
+            workers: 1,
             open_tables: None,
             attempt: None,
             is_extended: false,

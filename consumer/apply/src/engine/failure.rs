@@ -80,6 +80,9 @@ impl Engine {
             }
             _ if !failed.is_final => {
                 self.retries.count(Cause::NotHead);
+                if failed.has_overlapped {
+                    self.analyzer.count_collision(unit, failure);
+                }
                 if failed.is_unsettled {
                     self.defer_head(actions);
                 }

@@ -3,10 +3,15 @@
 //! A consumer that keeps pace with a producer that is catching up would form many small units, too
 //! small to merge the changes of each row. So while old transactions arrive quickly, a unit waits
 //! for more. Both conditions are needed: a skewed clock alone must not add latency.
+//!
+//! With several workers, a unit is formed only when one of them can start it. Each further
+//! uncommitted unit would make more of its changes late.
 
 use super::Engine;
+use super::analysis::AnalyzedUnit;
 use super::entry::UnitEntry;
-use crate::protocol::action::Action;
+use super::pool_size::WaitingWork;
+use crate::schedule::pace::PoolState;
 use crate::transaction::unit::Unit;
 use crate::transaction::window::GroupLimits;
 
@@ -25,14 +30,6 @@ const DISTANT_FACTOR: usize = 4;
 /// By then, the caller has reported the cause, another stream, through `set_refuses_groups`.
 const UNGROUPED_MS: u64 = 5_000;
 
-#[derive(Debug)]
-pub(super) enum WindowOutput {
-    Unit(Unit),
-    /// The analyzer has stopped waiting for old values, so the next call can form a unit.
-    Unblocked,
-    Nothing,
-}
-
 /// Tracks the arrival rate of records, and whether a unit may have several transactions.
 #[derive(Debug, Default)]
 pub(super) struct UnitSizer {
@@ -45,8 +42,6 @@ pub(super) struct UnitSizer {
     pub(super) fill_until_ms: Option<u64>,
     /// The Unix time at which the engine's clock was 0.
     pub(super) epoch_us: Option<i64>,
-    /// Round trips to the subscriber are long.
-    pub(super) is_distant: bool,
     /// Until this time, each transaction is a unit of its own.
     ungrouped_until_ms: u64,
     /// Each transaction needs its own unit; see `Engine::set_refuses_groups`.
@@ -76,90 +71,128 @@ impl UnitSizer {
 
 impl Engine {
     /// Takes the next unit from the window, if the scheduler has room for one. It leaves out the
-    /// transactions that still wait for another lane, or for old values from the subscriber.
-    pub(super) fn take_unit(&mut self, now_ms: u64, actions: &mut Vec<Action>) -> WindowOutput {
-        let Some(limits) = self.choose_limits(now_ms) else {
-            return WindowOutput::Nothing;
-        };
+    /// transactions that still wait for another lane.
+    pub(super) fn take_unit(&mut self, now_ms: u64, pool: PoolState) -> Option<Unit> {
+        self.unit_sizer.fill_until_ms = None;
         let units = &self.coordinator;
         if self.window.is_empty() || units.newest().is_some_and(UnitEntry::is_open) {
-            return WindowOutput::Nothing;
+            return None;
         }
+        let mut limits = self.choose_limits(now_ms, pool);
+        let room = match pool.workers {
+            1 => self.count_serial_room(pool),
+            _ => self.count_parallel_room(limits),
+        };
         let held_from = self.lanes.held_from();
         let released = held_from.map_or(usize::MAX, |held| self.window.count_before(held));
-        self.analyzer.resolver.look_ahead(released);
-        let workers = self.scheduler.effective();
-        let ready = self
-            .analyzer
-            .count_ready(now_ms, &self.window, units, workers, actions);
-        let room = self.scheduler.room(units.len());
-        // Several workers can run a later unit past an unsent one. A single worker cannot.
-        let is_queue_full = workers == 1 && units.count_sent() < units.len();
-        if room == 0 || released == 0 || is_queue_full {
-            WindowOutput::Nothing
-        } else if ready > 0 {
-            let transactions = self.window.take(limits, room, ready.min(released));
-            WindowOutput::Unit(self.coordinator.number_unit(transactions))
-        } else if self.analyzer.resolver.hold(now_ms) {
-            WindowOutput::Unblocked
-        } else {
-            WindowOutput::Nothing
+        if room == 0 || released == 0 {
+            return None;
         }
-    }
-
-    /// Restarts the next unit's time to wait for transactions, and shows the pool the newest unit.
-    pub(super) fn note_newest_unit(&mut self, now_ms: u64) {
+        if self.is_catching_up(now_ms) {
+            self.unit_sizer.fill_until_ms = self.find_fill_deadline(now_ms, limits);
+            if self.unit_sizer.fill_until_ms.is_some() {
+                return None;
+            }
+        } else if !self.intake.is_paused {
+            let pace = &self.pool_size.pace;
+            let share = pace.share_backlog(self.window.len(), pool.workers);
+            limits.transactions_max = limits.transactions_max.min(share);
+        }
         self.unit_sizer.formed_ms = now_ms;
-        if let Some(entry) = self.coordinator.newest() {
-            self.pool_size.count_unit(entry, self.scheduler.effective());
+        let transactions = self.window.take(limits, room, released);
+        Some(self.coordinator.number_unit(transactions))
+    }
+
+    /// Sizes the next units by how well this one overlaps, and keeps it whole if it is short.
+    pub(super) fn pace_unit(&mut self, analyzed: &mut AnalyzedUnit) {
+        let (pace, entry) = (&mut self.pool_size.pace, &mut analyzed.entry);
+        let transactions = entry.unit.transactions.len();
+        if entry.workers > 1 {
+            pace.record_formed_unit(transactions, analyzed.is_crowded);
+        }
+        entry
+            .late
+            .take_if(|_| !pace.is_worth_splitting(transactions));
+    }
+
+    pub(super) fn measure_waiting_work(&self) -> WaitingWork {
+        WaitingWork {
+            transactions: self.window.len() + self.coordinator.count_transactions(),
+            fills_buffer: self.intake.is_paused,
+            saturates_workers: !self.window.is_empty() && self.lanes.held_from().is_none(),
         }
     }
 
-    /// The limits of the next unit, or `None` if it is too early to form one.
-    fn choose_limits(&mut self, now_ms: u64) -> Option<GroupLimits> {
-        let sizer = &mut self.unit_sizer;
-        sizer.fill_until_ms = None;
+    fn choose_limits(&self, now_ms: u64, pool: PoolState) -> GroupLimits {
+        let (sizer, pace) = (&self.unit_sizer, &self.pool_size.pace);
         let mut limits = self.config.group;
         if sizer.refuses_groups || now_ms < sizer.ungrouped_until_ms {
             limits.transactions_max = 1;
         }
-        let workers = self.scheduler.effective();
-        limits.transactions_max = self.pool_size.pace.group(workers, limits.transactions_max);
-        if workers > 1 {
-            // A short backlog is shared among the workers.
-            let share = self.window.len().div_ceil(workers);
-            limits.transactions_max = limits.transactions_max.min(share).max(1);
-            return Some(limits);
-        }
-        let group = self.pool_size.serial_unit_limit(now_ms);
-        let units = &self.coordinator;
-        let queued = units.count_transactions();
-        let factor = if sizer.is_distant { DISTANT_FACTOR } else { 1 };
-        if units.len() > factor && queued >= factor * QUEUED_MAX.min(group.saturating_mul(2)) {
-            return None;
-        }
-        limits.transactions_max = limits.transactions_max.min(group);
-        if !sizer.is_distant {
-            // Many tables need larger units. The worker's queue must still hold two of them.
-            let sharing_bytes = self.pool_size.last_work().measure_sharing_bytes();
-            let enlarged = sharing_bytes.min(self.config.in_flight.bytes_max / 2);
+        limits.transactions_max = limits.transactions_max.min(pace.limit_unit(pool));
+        if !self.pool_size.is_distant {
+            // Many tables need larger units. Each worker must still have room for two of them.
+            let worker_bytes = self.config.buffer_bytes_max / pool.workers;
+            let room_bytes = worker_bytes.min(self.config.in_flight.bytes_max) / 2;
+            let enlarged = pace.last_work().measure_sharing_bytes().min(room_bytes);
             limits.bytes_max = limits.bytes_max.max(enlarged);
         }
-        self.unit_sizer.fill_until_ms = self.find_fill_deadline(now_ms, limits);
-        self.unit_sizer.fill_until_ms.is_none().then_some(limits)
+        limits
+    }
+
+    /// How many more units a single worker can take. It cannot run one past an unsent one.
+    fn count_serial_room(&self, pool: PoolState) -> usize {
+        let units = &self.coordinator;
+        let group = self.pool_size.pace.limit_unit(pool);
+        let factor = if self.pool_size.is_distant {
+            DISTANT_FACTOR
+        } else {
+            1
+        };
+        let queued_max = factor * QUEUED_MAX.min(group.saturating_mul(2));
+        let has_enough = units.len() > factor && units.count_transactions() >= queued_max;
+        if has_enough || units.count_sent() < units.len() {
+            return 0;
+        }
+        self.scheduler.room(units.len())
+    }
+
+    /// How many more units several workers can take. Units that can have only one transaction
+    /// cannot grow by waiting, and need queues to hide their round trips.
+    fn count_parallel_room(&self, limits: GroupLimits) -> usize {
+        let (units, scheduler) = (&self.coordinator, &self.scheduler);
+        // A unit whose keys do not fit would run alone.
+        if self.analyzer.count_touches() > self.config.conflict_keys_max / 4 * 3 {
+            return 0;
+        }
+        let room = scheduler.room(units.len());
+        if limits.transactions_max == 1 {
+            return room;
+        }
+        let unsent = units.len() - units.count_sent();
+        let free = scheduler.count_free().saturating_sub(unsent);
+        room.min(free)
+            .min((scheduler.effective() + 1).saturating_sub(units.len()))
+    }
+
+    /// Whether old transactions are arriving quickly.
+    fn is_catching_up(&self, now_ms: u64) -> bool {
+        let sizer = &self.unit_sizer;
+        let lag_us = || {
+            let committed_us = self.window.get(0)?.ending.as_ref()?.commit_time_us;
+            Some((sizer.epoch_us? + now_ms as i64 * 1_000).saturating_sub(committed_us))
+        };
+        now_ms < sizer.burst_until_ms && lag_us() >= Some(LAG_US)
     }
 
     /// Until when the next unit waits for more transactions, if it should wait at all.
     fn find_fill_deadline(&self, now_ms: u64, limits: GroupLimits) -> Option<u64> {
         let sizer = &self.unit_sizer;
         let until_ms = sizer.burst_until_ms.min(sizer.formed_ms + FILL_MS);
-        let committed_us = self.window.get(0)?.ending.as_ref()?.commit_time_us;
-        let now_us = sizer.epoch_us? + now_ms as i64 * 1_000;
         let can_grow = self.window.len() < limits.transactions_max
             && self.window.size_bytes() < limits.bytes_max
             && !self.intake.is_paused
             && self.lanes.held_from().is_none();
-        let lags = now_us.saturating_sub(committed_us) >= LAG_US;
-        (now_ms < until_ms && lags && can_grow).then_some(until_ms)
+        (now_ms < until_ms && can_grow).then_some(until_ms)
     }
 }

@@ -1,6 +1,6 @@
 //! Decides how many workers have a session, and how many of them get units.
 //!
-//! `schedule::pace` measures at each commit how many workers are worthwhile. While a large unit
+//! `schedule::trial` measures at each commit how many workers are worthwhile. While a large unit
 //! runs, nothing commits and nothing is measured; a second worker then takes the later units. The
 //! measured number is only an upper bound: no session is added while the last worker is idle, as
 //! happens if transactions depend on each other.
@@ -13,19 +13,22 @@
 use walbraid_schemas::lsn::Lsn;
 
 use super::Config;
-use super::entry::UnitEntry;
-use crate::dependency::analyzer::Dependence;
 use crate::protocol::action::Action;
-use crate::schedule::pace::{Pace, Workers};
+use crate::schedule::pace::{Pace, PoolState, Workers};
 use crate::schedule::scheduler::{Scheduler, WorkerId};
-use crate::schedule::trial::{ScalingProbe, is_backlog};
+use crate::schedule::trial::{TrialCommit, WorkerTrial};
 use crate::schedule::unit_work::UnitWork;
-use crate::transaction::unit::UnitId;
 
 /// How long no further session is requested after one was refused.
 const CONNECT_AGAIN_MS: u64 = 10_000;
 /// The workers that stay are busy for at most this share of the time, which leaves room for peaks.
 const BUSY_SHARE_MAX: f64 = 0.5;
+
+/// A backlog must last this many times as long as a new session needs to plan for many tables.
+const PLANNING_FACTOR: f64 = 4.0;
+/// A backlog must last this long if a trial is likely to slow it down: each commit of several
+/// workers waits for round trips, and groups that compare commit times are not split.
+const LONG_BACKLOG_US: f64 = 5_000_000.0;
 
 /// The transactions that a lane has read and not yet committed.
 #[derive(Clone, Copy, Debug)]
@@ -42,10 +45,9 @@ pub(super) struct WorkerPoolSize {
     workers: Workers,
     spare_ms: u64,
     pub(super) pace: Pace,
-    probe: ScalingProbe,
-    last_work: Option<UnitWork>,
-    /// The last unit that was formed for a single worker.
-    last_serial: Option<UnitId>,
+    trial: WorkerTrial,
+    /// Round trips to the subscriber are long.
+    pub(super) is_distant: bool,
     /// A session was requested, and has been neither opened nor refused.
     is_connecting: bool,
     /// The earliest time for the next request of a session.
@@ -69,10 +71,9 @@ impl WorkerPoolSize {
         Self {
             workers: config.workers,
             spare_ms: config.spare_ms,
-            pace: Pace::new(config.workers),
-            probe: ScalingProbe::default(),
-            last_work: None,
-            last_serial: None,
+            pace: Pace::default(),
+            trial: WorkerTrial::new(config.workers.most()),
+            is_distant: false,
             is_connecting: false,
             connect_at_ms: 0,
             demand: None,
@@ -96,14 +97,15 @@ impl WorkerPoolSize {
             least += usize::from(is_large_in_way);
             self.sample_demand(now_ms, scheduler, least);
             if let Some(needed) = self.needed {
-                while scheduler.joined() > needed.max(least).max(self.pace.workers())
+                while scheduler.joined() > needed.max(least).max(self.trial.workers())
                     && let Some(worker) = scheduler.dismiss(durable)
                 {
                     actions.push(Action::Disconnect { worker });
                 }
             }
         }
-        let lacking = scheduler.set_effective(self.pace.workers().max(least));
+        let wanted = self.trial.workers().max(self.workers.initial());
+        let lacking = scheduler.set_effective(wanted.max(least));
         if lacking > 0 && may_add && !self.is_connecting && now_ms >= self.connect_at_ms {
             self.is_connecting = true;
             actions.push(Action::Connect);
@@ -130,7 +132,7 @@ impl WorkerPoolSize {
             let needed = busy.max(demand.least);
             *demand = next();
             self.needed = Some(needed);
-            self.pace.at_most(needed);
+            self.trial.limit_workers(needed);
         }
     }
 
@@ -139,56 +141,50 @@ impl WorkerPoolSize {
         self.needed = None;
     }
 
-    /// Updates the wanted number of workers after a commit. A unit that was formed for a single
-    /// worker runs alone even if others have joined since, so it is measured as serial work.
+    /// Updates the wanted number of workers after a commit. `workers` is how many get units, if
+    /// that was the same when the unit was formed.
     pub(super) fn measure_commit(
         &mut self,
         now_ms: u64,
-        unit: UnitId,
         work: UnitWork,
+        workers: Option<usize>,
         waiting: WaitingWork,
     ) {
-        let previous = self.last_work.replace(work);
-        let has_backlog = waiting.fills_buffer || is_backlog(waiting.transactions, work, previous);
-        if Some(unit) <= self.last_serial || self.pace.workers() == 1 {
-            self.probe.record_serial(work, has_backlog);
-        } else {
-            self.probe
-                .record_parallel(now_ms, work, waiting.saturates_workers);
+        self.pace.record_commit(work);
+        if !self.is_auto() {
+            return;
         }
-        self.pace
-            .worked(work.transactions, work.changes, work.busy_us, has_backlog);
-        if self.is_auto() && !self.probe.may_run_parallel(now_ms) {
-            self.pace.at_most(1);
-        }
-        if has_backlog && self.pace.workers() > 1 {
+        let has_backlog = self.has_backlog(waiting);
+        let commit = TrialCommit {
+            work,
+            workers: workers.filter(|_| !self.is_connecting),
+            has_backlog,
+            is_saturated: waiting.saturates_workers,
+            delay_us: match self.is_distant || work.is_guarded_group {
+                true => LONG_BACKLOG_US,
+                false => PLANNING_FACTOR * work.tables_us(),
+            },
+        };
+        self.trial.record_commit(now_ms, commit);
+        if has_backlog && self.trial.workers() > 1 {
             self.forget_demand();
         } else if let Some(demand) = &mut self.demand {
             demand.busy_us += work.busy_us;
         }
     }
 
-    /// Notes a new unit for the measurements. `workers` is how many workers currently get units.
-    pub(super) fn count_unit(&mut self, entry: &UnitEntry, workers: usize) {
-        if workers == 1 {
-            self.last_serial = Some(entry.unit.id);
-        } else {
-            self.pace
-                .record_formed_unit(entry.dependence == Dependence::NoConflict);
+    fn has_backlog(&self, waiting: WaitingWork) -> bool {
+        waiting.fills_buffer || self.pace.is_backlog(waiting.transactions)
+    }
+
+    /// Describes the pool for the next unit. `workers` is how many currently get units.
+    pub(super) fn describe(&self, now_ms: u64, workers: usize, waiting: WaitingWork) -> PoolState {
+        let is_auto = self.is_auto();
+        PoolState {
+            workers,
+            may_grow: is_auto && now_ms >= self.connect_at_ms && self.trial.may_grow(now_ms),
+            is_on_trial: is_auto && self.trial.is_running(now_ms, self.has_backlog(waiting)),
         }
-    }
-
-    /// The most transactions in a unit for a single worker.
-    pub(super) fn serial_unit_limit(&self, now_ms: u64) -> usize {
-        let may_grow = matches!(self.workers, Workers::Auto { most: 2.. })
-            && now_ms >= self.connect_at_ms
-            && !self.probe.is_paused(now_ms);
-        self.pace.serial_unit_limit(self.last_work(), may_grow)
-    }
-
-    /// The unit that committed last, or an empty one.
-    pub(super) fn last_work(&self) -> UnitWork {
-        self.last_work.unwrap_or_default()
     }
 
     pub(super) fn is_auto(&self) -> bool {

@@ -4,6 +4,9 @@
 //! nothing. It takes no further unit once it has the requested number of transactions, and it is
 //! complete when those are committed. That number and the limits below bound its memory.
 //!
+//! During a backlog, one unit may have all of those transactions. A graph needs several units, so
+//! the recording of several workers then continues.
+//!
 //! A recording has no row values: it identifies transactions by xid and commit LSN, and keys by
 //! table and index. Its times are those of the engine's clock.
 
@@ -29,6 +32,9 @@ pub const TRANSACTIONS_MAX: usize = 1_000;
 /// The most edges, and the most table names, that are kept for a unit.
 const NAMES_MAX: usize = 32;
 
+/// The units that are recorded during a backlog, however many transactions they have.
+const BACKLOG_UNITS: usize = 16;
+
 const ATTEMPTS_MAX: usize = 32;
 
 /// A record of how some consecutive units were applied, for `walbraid dag`.
@@ -40,6 +46,8 @@ pub struct Recording {
     pub units: Vec<RecordedUnit>,
     transactions_max: usize,
     transactions: usize,
+    /// No further unit is recorded.
+    is_full: bool,
     /// The number of attempts so far. They are numbered in the order in which they were sent.
     attempts: u64,
 }
@@ -55,6 +63,10 @@ pub struct RecordedUnit {
     pub tables: Vec<Arc<str>>,
     /// The number of its changes that have arrived.
     pub changes: usize,
+    /// The number of its changes that depended on an uncommitted unit.
+    pub late_changes: usize,
+    /// The first 32 tables and indexes because of which changes were late.
+    pub late_keys: Vec<RecordedLateKey>,
     /// The result of its dependency analysis, or `None` if that was skipped for a single worker.
     pub dependence: Option<Dependence>,
     /// Up to 32 edges: to its then uncommitted predecessors, and for its waits for other lanes.
@@ -79,6 +91,15 @@ pub struct RecordedEdge {
     pub key: Option<Arc<str>>,
 }
 
+/// The changes of a unit that were late because of one table or index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordedLateKey {
+    /// The name of the table or index.
+    pub key: Arc<str>,
+    /// The number of changes.
+    pub changes: usize,
+}
+
 /// An attempt to apply a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedAttempt {
@@ -86,6 +107,10 @@ pub struct RecordedAttempt {
     pub worker: WorkerId,
     /// When the unit was sent.
     pub sent_ms: u64,
+    /// When the engine ordered the late changes, if the attempt was split.
+    pub resumed_ms: Option<u64>,
+    /// How long the early changes of a split attempt took, if it committed.
+    pub early_ms: Option<u64>,
     /// When the worker reported the row counts to the engine, if it did.
     pub counted_ms: Option<u64>,
     /// When the engine ordered the COMMIT. `None` also if the worker needed no such order.
@@ -133,6 +158,8 @@ impl RecordedUnit {
             transactions: unit.transactions.iter().map(known).collect(),
             tables,
             changes: unit.change_count(),
+            late_changes: 0,
+            late_keys: Vec::new(),
             dependence,
             edges: Vec::new(),
             edges_left_out: 0,
@@ -169,19 +196,37 @@ impl Recording {
         Some(attempt.number)
     }
 
-    fn add_unit(&mut self, now_ms: u64, analyzed: &AnalyzedUnit, lanes: &CrossLane) {
-        if self.transactions >= self.transactions_max {
+    fn add_unit(
+        &mut self,
+        now_ms: u64,
+        analyzed: &AnalyzedUnit,
+        lanes: &CrossLane,
+        has_backlog: bool,
+    ) {
+        if self.is_full {
             return;
         }
         let unit = &analyzed.entry.unit;
         self.transactions += unit.transactions.len();
+        let is_group = analyzed.entry.workers > 1 && unit.transactions.len() > 1;
+        let needs_units = has_backlog && is_group && self.units.len() + 1 < BACKLOG_UNITS;
+        self.is_full = self.transactions >= self.transactions_max && !needs_units;
         let dependence = analyzed.has_keys.then_some(analyzed.entry.dependence);
         let mut recorded = RecordedUnit::of(unit, dependence, now_ms);
-        for edge in analyzed.predecessors.iter().take(NAMES_MAX) {
+        let find_name = |space| {
             let mut transactions = unit.transactions.iter();
+            transactions.find_map(|one| footprint::space_name(space, one))
+        };
+        recorded.late_changes = analyzed.late.count();
+        for late in analyzed.late.keys.iter().take(NAMES_MAX) {
+            let changes = late.changes;
+            let named = find_name(late.space).map(|key| RecordedLateKey { key, changes });
+            recorded.late_keys.extend(named);
+        }
+        for edge in analyzed.predecessors.iter().take(NAMES_MAX) {
             recorded.edges.push(RecordedEdge {
                 unit: edge.unit,
-                key: transactions.find_map(|one| footprint::space_name(edge.space, one)),
+                key: find_name(edge.space),
             });
         }
         recorded.edges_left_out = analyzed.predecessors.len() - recorded.edges.len();
@@ -226,6 +271,8 @@ impl Recording {
             recorded.attempts.push(RecordedAttempt {
                 worker,
                 sent_ms: now_ms,
+                resumed_ms: None,
+                early_ms: None,
                 counted_ms: None,
                 turn_ms: None,
                 ended_ms: None,
@@ -274,9 +321,14 @@ impl Recording {
                 run,
                 unit,
                 tag: CommitTag::Commit,
-                ..
+                busy_us,
+                late_us,
             } => {
                 let id = AttemptId { worker, run, unit };
+                if let Some(attempt) = self.find_open_attempt(id) {
+                    let early_ms = busy_us.saturating_sub(late_us) / 1_000;
+                    attempt.early_ms = attempt.resumed_ms.map(|_| early_ms);
+                }
                 self.end_attempt(now_ms, id, AttemptEnd::Committed);
             }
             Event::Failed {
@@ -299,6 +351,11 @@ impl Recording {
             } => {
                 if let Some(unit) = self.find_unit(*unit) {
                     unit.changes += extension.piece.changes().len();
+                }
+            }
+            &Action::Resume { worker, run, unit } => {
+                if let Some(attempt) = self.find_open_attempt(AttemptId { worker, run, unit }) {
+                    attempt.resumed_ms = Some(now_ms);
                 }
             }
             &Action::Commit { worker, run, unit } => {
@@ -329,6 +386,7 @@ impl UnitRecorder {
             units: Vec::new(),
             transactions_max: transactions.clamp(1, TRANSACTIONS_MAX),
             transactions: 0,
+            is_full: false,
             attempts: 0,
         }));
     }
@@ -339,8 +397,7 @@ impl UnitRecorder {
 
     pub(super) fn is_complete(&self) -> bool {
         self.recording.as_ref().is_some_and(|recording| {
-            recording.transactions >= recording.transactions_max
-                && recording.units.iter().all(RecordedUnit::is_finished)
+            recording.is_full && recording.units.iter().all(RecordedUnit::is_finished)
         })
     }
 
@@ -359,9 +416,14 @@ impl UnitRecorder {
         recording.add_event(now_ms, event);
     }
 
-    pub(super) fn add_unit(&mut self, analyzed: &AnalyzedUnit, lanes: &CrossLane) {
+    pub(super) fn add_unit(
+        &mut self,
+        analyzed: &AnalyzedUnit,
+        lanes: &CrossLane,
+        has_backlog: bool,
+    ) {
         if let Some(recording) = &mut self.recording {
-            recording.add_unit(self.now_ms, analyzed, lanes);
+            recording.add_unit(self.now_ms, analyzed, lanes, has_backlog);
         }
     }
 

@@ -24,7 +24,7 @@ impl Engine {
 
     /// Tells the engine whether round trips to the subscriber are long.
     pub fn set_distant(&mut self, is_distant: bool) {
-        self.unit_sizer.is_distant = is_distant;
+        self.pool_size.is_distant = is_distant;
     }
 
     /// Tells the engine whether each transaction needs its own unit. That is so if this stream

@@ -4,7 +4,6 @@ use walbraid_schemas::error::Notice;
 use walbraid_schemas::lsn::Lsn;
 
 use super::{Engine, Large, Recording, Tally};
-use crate::old_values::reads::Cost;
 use crate::schedule::retry_rule::Cause;
 use crate::transaction::state::State;
 
@@ -35,8 +34,6 @@ pub struct Status {
     pub workers: usize,
     /// A moving average of the time that one publisher transaction keeps its connection busy.
     pub transaction_us: Option<u64>,
-    /// The cost of reading old values from the subscriber.
-    pub old_values: Cost,
     /// The state of the oldest uncommitted unit.
     pub head: Option<State>,
     /// Why the producer stopped, if it wrote that to the topic.
@@ -76,7 +73,6 @@ impl Engine {
             units_in_flight: self.coordinator.count_sent(),
             workers: self.scheduler.effective(),
             transaction_us: self.pool_size.pace.transaction_us(),
-            old_values: self.analyzer.resolver.cost(),
             head: self.coordinator.head().map(|head| head.state),
             notice: self.buffer.notice().cloned(),
             large: Large::find(&self.coordinator),

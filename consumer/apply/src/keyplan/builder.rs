@@ -58,7 +58,6 @@ impl<'a> KeyPlanBuilder<'a> {
             source,
             column: column.column,
             kind,
-            key: column.key,
             // Under REPLICA IDENTITY FULL, an UPDATE without an old tuple comes from a partition
             // that has its own key.
             stays: match self.table.identity {
@@ -88,7 +87,6 @@ impl<'a> KeyPlanBuilder<'a> {
             Lookup::Unique(_) => keys.indexes.iter().position(|index| finds(index, lookup)),
             Lookup::Row(_) | Lookup::Nothing => None,
         };
-        let unique = found.is_some();
         let mut indexes = Vec::with_capacity(keys.indexes.len() + 1);
         match (found, lookup) {
             (Some(found), _) => {
@@ -98,15 +96,9 @@ impl<'a> KeyPlanBuilder<'a> {
             (None, Lookup::Nothing) => {}
             (None, _) => indexes.push(self.whole_row(lookup)),
         }
-        // Old values are looked up by the hash of the row key. So that key must be exact, or two
-        // different rows could be mistaken for one.
-        let told_apart = unique && indexes.first().is_some_and(|row| row.exact);
         for (place, index) in keys.indexes.iter().enumerate() {
             if Some(place) != found {
-                let mut index = self.index(index);
-                let known = index.slots.iter().all(|&slot| self.slots[slot].key);
-                index.wanted = told_apart && index.hashed && !known;
-                indexes.push(index);
+                indexes.push(self.index(index));
             }
         }
         indexes
@@ -172,7 +164,6 @@ impl<'a> KeyPlanBuilder<'a> {
             plain: plain && sure,
             nulls_distinct: index.nulls_distinct,
             row: false,
-            wanted: false,
             branch: index.branch,
             serial: reasons.into_iter().next().filter(|_| !hashed),
             referenced: self.referenced(index),
@@ -206,7 +197,6 @@ impl<'a> KeyPlanBuilder<'a> {
             plain: false,
             nulls_distinct: false,
             row: true,
-            wanted: false,
             branch: false,
             serial: (!hashed).then_some(SerialReason::NoKey),
             referenced: None,
@@ -308,7 +298,6 @@ fn bare(oid: u32, slots: Vec<usize>) -> PlannedIndex {
         plain: true,
         nulls_distinct: true,
         row: false,
-        wanted: false,
         branch: false,
         serial: None,
         referenced: None,

@@ -79,8 +79,6 @@ pub(crate) struct KeySlot {
     pub(crate) column: usize,
     /// How values are compared. `None` if all are treated as equal.
     pub(crate) kind: Option<EqualityKind>,
-    /// The column is in the publisher's replica identity, so its old value is always known.
-    pub(crate) key: bool,
     /// An UPDATE without an old tuple has not changed the column.
     pub(crate) stays: bool,
 }
@@ -102,8 +100,6 @@ pub(crate) struct PlannedIndex {
     pub(crate) nulls_distinct: bool,
     /// This index is the row key.
     pub(crate) row: bool,
-    /// The publisher does not send this index's old values, so they are requested from `OldValues`.
-    pub(crate) wanted: bool,
     /// The index belongs to a partition, and sibling partitions do not have it.
     pub(crate) branch: bool,
     pub(crate) serial: Option<SerialReason>,
@@ -142,7 +138,7 @@ pub(crate) struct CheckedForeignKey {
 /// The catalog facts that a signature covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SignatureSubject {
-    /// The row key of a partition root, and the indexes whose old values are requested.
+    /// The row key of a partition root.
     Rows(u32),
     /// All indexes of a relation.
     Keys(u32),
@@ -164,8 +160,6 @@ pub struct Plan {
     pub(crate) truncates: Vec<TableKey>,
     /// For each `FiringOperation`, the reason that it runs alone. Most tables have none.
     lane: [Option<Box<SerialReason>>; 5],
-    /// At least one index needs old values from `OldValues`.
-    pub(crate) asks: bool,
     /// The key that all INSERTs share if a sequence on the subscriber numbers the rows, and the
     /// reason to report.
     pub(crate) numbers: Option<Box<(u64, SerialReason)>>,
@@ -190,7 +184,6 @@ impl Plan {
         let mut plan = Self {
             table: TableKey::of(draft.root.oid),
             signatures: [(SignatureSubject::Root(0), 0); 3],
-            asks: indexes.iter().any(|index| index.wanted),
             slots: draft.slots,
             indexes,
             parents,
@@ -214,7 +207,7 @@ impl Plan {
         plan.names.shrink_to_fit();
         let SpaceId(root) = plan.table.space;
         // Leave out a partition's own indexes, which the rows of its siblings do not use.
-        let rows = |index: &PlannedIndex| (index.row || index.wanted) && !index.branch;
+        let rows = |index: &PlannedIndex| index.row && !index.branch;
         plan.signatures = [
             (SignatureSubject::Rows(root), plan.sign(relation, rows)),
             (
@@ -281,16 +274,6 @@ impl Plan {
             true => self.table.space,
             false => parent().map_or(space, |parent| parent.table.space),
         }
-    }
-
-    /// The row key.
-    pub(crate) fn row(&self) -> Option<&PlannedIndex> {
-        self.indexes.first().filter(|index| index.row)
-    }
-
-    /// Whether any index needs old values from `OldValues`.
-    pub(crate) fn asks(&self) -> bool {
-        self.asks
     }
 
     /// The indexes that are serial for every change of the table, each with its reason.

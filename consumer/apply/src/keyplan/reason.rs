@@ -39,12 +39,8 @@ pub enum SerialReason {
         /// The column.
         column: Arc<str>,
     },
-    /// A change freed an index value that was neither sent by the publisher nor read from the
-    /// subscriber.
-    UnknownOldValue {
-        /// Values of the index can be read from the subscriber.
-        readable: bool,
-    },
+    /// A change freed an index value that the publisher did not send, and other changes wait for it.
+    UnknownOldValue,
     /// A change wrote an unknown index value: an unchanged TOASTed column, or text that is not
     /// canonical for the subscriber's type.
     UnknownNewValue,
@@ -85,14 +81,6 @@ pub enum SerialReason {
     KeysLimit,
 }
 
-/// The remedy if old values are read from the subscriber, but were not available in time.
-const TOO_LATE: &str = "Old values arrived too late or could not be read: fix any failed read in \
-     the consumer's log, make sure that the subscriber responds within a second";
-
-/// The remedy if the old values of an index cannot be read.
-const UNREADABLE: &str = "Old values of this index are not read, because the index or the row \
-     key cannot be compared exactly: use a column type that can";
-
 impl SerialReason {
     /// The name in metrics and `explain`.
     pub fn name(&self) -> &'static str {
@@ -105,7 +93,7 @@ impl SerialReason {
             Self::Expression { .. } => "expression",
             Self::Exclusion { .. } => "exclusion",
             Self::NotPublished { .. } => "not_published",
-            Self::UnknownOldValue { .. } => "unknown_old_value",
+            Self::UnknownOldValue => "unknown_old_value",
             Self::UnknownNewValue => "unknown_new_value",
             Self::Trigger { .. } => "trigger",
             Self::ForeignTableExpression { .. } => "foreign_table_expression",
@@ -119,8 +107,8 @@ impl SerialReason {
         }
     }
 
-    /// Describes how to remove this reason. `resolver` is the setting `consumer.resolver`.
-    pub fn remedy(&self, resolver: bool) -> String {
+    /// Describes how to remove this reason.
+    pub fn remedy(&self) -> String {
         const SAFE: &str = "or list the table in parallel_safe if it touches no other row.";
         match self {
             Self::Unmapped => "Make the subscriber's table match the publisher's.".to_owned(),
@@ -146,16 +134,10 @@ impl SerialReason {
             Self::NotPublished { column } => format!(
                 "Publish column \"{column}\", or drop the unique index over it on the subscriber."
             ),
-            Self::UnknownOldValue { readable } => {
-                let first = match (readable, resolver) {
-                    (true, true) => TOO_LATE,
-                    (true, false) => "Enable consumer.resolver",
-                    (false, _) => UNREADABLE,
-                };
-                format!(
-                    "{first}, or use REPLICA IDENTITY FULL on the publisher, or drop the unique \
-                     index on the subscriber."
-                )
+            Self::UnknownOldValue => {
+                "Use REPLICA IDENTITY FULL on the publisher, or drop the unique \
+                 index on the subscriber."
+                    .to_owned()
             }
             Self::UnknownNewValue => "Use the publisher's type on the subscriber, or REPLICA \
                  IDENTITY FULL if the column is TOASTed."
@@ -193,25 +175,5 @@ impl SerialReason {
 impl fmt::Display for SerialReason {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.name())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_remedy_of_an_unknown_old_value_is_not_what_is_done_already() {
-        let check = |readable, resolver, words: &str| {
-            let remedy = SerialReason::UnknownOldValue { readable }.remedy(resolver);
-            assert!(remedy.contains(words), "{remedy}");
-            let switch = remedy.contains("consumer.resolver");
-            assert_eq!(switch, readable && !resolver, "{remedy}");
-            assert!(remedy.contains("REPLICA IDENTITY FULL"), "{remedy}");
-        };
-        check(true, false, "Enable consumer.resolver");
-        check(true, true, "too late");
-        check(false, true, "cannot be compared exactly");
-        check(false, false, "cannot be compared exactly");
     }
 }

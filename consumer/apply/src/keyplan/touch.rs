@@ -17,8 +17,33 @@ pub enum Access {
     Take,
 }
 
-/// The OID of the index or table that a key belongs to. It is used for reports and by `OldValues`.
-/// The key's hash already includes it.
+/// The ways in which earlier changes have used one key.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AccessSet {
+    pub(crate) is_written: bool,
+    pub(crate) is_read: bool,
+    pub(crate) is_freed: bool,
+}
+
+impl AccessSet {
+    pub(crate) fn add(&mut self, access: Access) {
+        self.is_written |= access == Access::Write;
+        self.is_read |= access == Access::Read;
+        self.is_freed |= access == Access::Free;
+    }
+
+    /// Whether a later change that uses the key in this way must wait.
+    pub(crate) fn delays(self, access: Access) -> bool {
+        match access {
+            Access::Write => self.is_written || self.is_read || self.is_freed,
+            Access::Read => self.is_written,
+            Access::Free => false,
+            Access::Take => self.is_written || self.is_freed,
+        }
+    }
+}
+
+/// The OID of the index or table that a key belongs to. The key's hash already includes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SpaceId(pub u32);
 

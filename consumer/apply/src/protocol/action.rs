@@ -6,15 +6,14 @@ use std::sync::Arc;
 use walbraid_schemas::error::Stop;
 use walbraid_schemas::lsn::Lsn;
 
-use crate::mapping::Mapped;
-use crate::protocol::old_row::ReadId;
+use crate::dependency::late::LateChanges;
 use crate::schedule::commit_order::Commit;
 use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::WorkerId;
 use crate::transaction::prepared::Wanted;
 use crate::transaction::unit::{Extension, Unit, UnitId};
 
-/// An instruction from the engine. The caller forwards the first four variants to a worker.
+/// An instruction from the engine. The caller forwards the first five variants to a worker.
 #[derive(Debug)]
 pub enum Action {
     /// The engine orders a worker to apply a unit after its earlier units. The worker must answer
@@ -28,6 +27,8 @@ pub enum Action {
         unit: Arc<Unit>,
         /// When the worker sends the unit's COMMIT.
         commit: Commit,
+        /// Whether earlier units may still be running.
+        overlap: Overlap,
         /// Use one statement for each change, because a multi-row statement failed.
         singly: bool,
         /// If set, the worker treats unique violations as conflicts up to this commit LSN.
@@ -43,6 +44,16 @@ pub enum Action {
         unit: UnitId,
         /// The piece. The worker must send `Event::Consumed` when it has freed the piece's memory.
         extension: Extension,
+    },
+    /// The engine orders a worker to apply the late changes of a split unit, whose predecessors
+    /// have committed. It may arrive before the worker has finished the early changes.
+    Resume {
+        /// The worker that receives the order.
+        worker: WorkerId,
+        /// The worker's current generation, which a failure or a takeover raises.
+        run: u64,
+        /// The unit.
+        unit: UnitId,
     },
     /// The engine orders a worker to commit the unit for which it sent `Event::Counted`. The worker
     /// must answer with `Event::Committed` or `Event::Failed`.
@@ -75,16 +86,6 @@ pub enum Action {
     Disconnect {
         /// The worker to remove. The next worker that joins gets the same number.
         worker: WorkerId,
-    },
-    /// The engine needs old row values. The caller must run `old_values::query` on the subscriber,
-    /// in a snapshot that sees every reported COMMIT, and answer with `Event::OldValues`.
-    ReadOldValues {
-        /// Identifies the request. The answer must repeat it.
-        read: ReadId,
-        /// The table to read.
-        table: Arc<Mapped>,
-        /// The rows' keys as text: one vector for each lookup column, with one value for each row.
-        keys: Vec<Vec<String>>,
     },
     /// The engine needs a prepared transaction from the subscriber's store. The caller must send
     /// one `Event::Stored` for each of its records, or one that reports why it cannot be read.
@@ -120,6 +121,17 @@ pub enum Action {
     Report(Report),
     /// The engine met a permanent error. The caller must stop the lane and report the error.
     Stop(Box<Stop>),
+}
+
+/// How an attempt overlaps with the earlier units of its lane.
+#[derive(Clone, Debug)]
+pub enum Overlap {
+    /// Every earlier unit commits before the attempt begins.
+    None,
+    /// Earlier units may still be running, but the unit depends on none of them.
+    Whole,
+    /// The unit is *split*: these changes wait for [`Action::Resume`], and the others run at once.
+    Split(Arc<LateChanges>),
 }
 
 /// Why the engine requests a takeover, which restarts the lane from its durable progress.

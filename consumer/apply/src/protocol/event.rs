@@ -5,7 +5,6 @@ use walbraid_schemas::error::Stop;
 use walbraid_schemas::lsn::Lsn;
 
 use crate::change::failure::Failure;
-use crate::protocol::old_row::{OldRow, ReadId};
 use crate::schedule::cross_lane::Watermark;
 use crate::schedule::scheduler::WorkerId;
 use crate::transaction::buffer::replay::ParkedRecord;
@@ -81,6 +80,8 @@ pub enum Event {
         tag: CommitTag,
         /// How long the connection was busy with the unit's statements, in microseconds.
         busy_us: u64,
+        /// The part of `busy_us` that an overlapping unit spent on late changes and on its COMMIT.
+        late_us: u64,
     },
     /// A worker has executed a unit that was sent with `Commit::WhenCounted`. The engine orders the
     /// COMMIT in its turn, or a rollback if `missing` is set and that result is not final.
@@ -127,15 +128,6 @@ pub enum Event {
     Blocked {
         /// Pairs of a waiting worker and the lock's holder, which may be `engine::OTHER_SESSION`.
         waits: Vec<(WorkerId, WorkerId)>,
-    },
-    /// The caller answers `Action::ReadOldValues`. The engine uses the rows to find dependencies.
-    OldValues {
-        /// The request that this event answers.
-        read: ReadId,
-        /// The rows that were found, or `None` if the read failed.
-        rows: Option<Vec<OldRow>>,
-        /// How long the read took, in microseconds.
-        took_us: u64,
     },
     /// The caller answers `Action::ReadPrepared`. The engine buffers each record for applying.
     Stored {

@@ -1,9 +1,9 @@
 //! The scheduler: tracks each worker's queue, and chooses the worker for a unit.
 //!
-//! A unit may run on any worker once its predecessors have committed. If its uncommitted
-//! predecessors are all on one worker, with their COMMITs sent, it may follow them there. That
-//! connection keeps the order, so the unit need not wait for a round trip. Among the permitted
-//! workers, the one with the shortest queue is chosen. `engine/dispatch.rs` applies these rules.
+//! A unit may run on any worker if it is split, or once its predecessors have committed. If its
+//! uncommitted predecessors are all on one worker, with their COMMITs sent, it may follow them
+//! there. That connection keeps the order, so the unit need not wait for a round trip. The
+//! permitted worker with the shortest queue is chosen. `engine/dispatch.rs` applies these rules.
 //!
 //! A worker **holds** a unit whose COMMIT is not sent. Nothing is queued after such a unit, because
 //! it waits for its turn and could block an earlier unit forever. For the same reason, units are
@@ -160,18 +160,19 @@ impl Scheduler {
 
     /// Whether no worker has room for another unit.
     pub(crate) fn is_full(&self) -> bool {
-        self.place(Bound::Free, 0).is_none()
+        self.count_free() == 0
+    }
+
+    /// How many of the workers that get units have room for another.
+    pub(crate) fn count_free(&self) -> usize {
+        let effective = self.workers.iter().take(self.effective);
+        effective.filter(|one| one.has_room(0, self.limits)).count()
     }
 
     /// Whether some worker has yet to confirm a rollback.
     pub(crate) fn is_calling_back(&self) -> bool {
         let mut workers = self.workers.iter();
         workers.any(|worker| worker.abandoning.is_some())
-    }
-
-    /// The maximum number of workers.
-    pub(crate) fn most(&self) -> usize {
-        self.workers.len()
     }
 
     /// The number of workers up to and including the last busy one.

@@ -1,27 +1,26 @@
-//! Tries extra workers only during a backlog, and keeps them only while they raise throughput.
+//! Finds by trial how many workers apply a backlog fastest.
 //!
-//! A *backlog* is a second of work that waits for a worker. Slow transactions may be waiting in the
-//! server, and then more workers help. Or they may lack CPU, and then more workers hurt. One
-//! connection cannot tell which, so a *trial* measures both throughputs.
-//!
-//! A trial needs new sessions and plans, and gives up the batching of large units. So if the size
-//! of the units explains their time, it starts only after the backlog has lasted for a while.
+//! More workers help if transactions wait in the server, or if it has idle cores. Otherwise they
+//! only cost CPU time. One connection cannot tell which holds. So during a backlog the throughput
+//! is measured, the workers are doubled, and the throughput is measured again. That repeats while
+//! it rises by a tenth. Otherwise the previous number returns, and the next trial waits.
 
-use crate::schedule::pace::{cheap_us, is_slow};
 use crate::schedule::unit_work::UnitWork;
 
+/// A *backlog* is this much work that waits for a worker.
 const BACKLOG_US: f64 = 1_000_000.0;
-/// One worker is measured for this much of a backlog before a trial, as a session starts slowly.
-const BASELINE_US: f64 = 150_000.0;
-/// After this much of a backlog, a trial starts even if the size of the units explains their time.
-const LONG_BACKLOG_US: f64 = 5_000_000.0;
-const SAMPLE_DURATION_MS: u64 = 700;
-/// After this many samples of several workers, one is measured again, as the workload may change.
-const SAMPLES_MAX: u32 = 40;
+/// How long one worker is measured. Several take longer, because their commits come in bursts.
+const SERIAL_SAMPLE_US: f64 = 150_000.0;
+const PARALLEL_SAMPLE_US: f64 = 400_000.0;
 const SPEEDUP_MIN: f64 = 1.1;
-/// The pause after several workers first proved no faster than one. It grows fourfold each time.
+/// This speedup ends a sample after [`SHORT_SAMPLE_US`], as noise cannot explain it.
+const CLEAR_SPEEDUP: f64 = 1.6;
+const SHORT_SAMPLE_US: f64 = 50_000.0;
+/// The pause after the first trial that failed. It grows fourfold with each further one.
 const FIRST_PAUSE_MS: u64 = 1_000;
 const PAUSE_MAX_MS: u64 = 60_000;
+/// This long after a trial, half of the workers are measured again, as the workload may change.
+const RECHECK_MS: u64 = 30_000;
 
 /// Whether `waiting` transactions are a backlog, at the rate of the last two units. The faster unit
 /// counts, because a single one may have stalled on a lock or a busy host.
@@ -30,108 +29,160 @@ pub(crate) fn is_backlog(waiting: usize, last: UnitWork, previous: Option<UnitWo
     waiting as f64 * last.transaction_us().min(previous_us) >= BACKLOG_US
 }
 
-/// Combines a unit's transactions and changes into one measure of its size.
-fn measure_size(work: UnitWork) -> f64 {
-    cheap_us(work.transactions as f64, work.changes as f64)
+/// A committed unit, and the state of its lane.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TrialCommit {
+    pub(crate) work: UnitWork,
+    /// How many workers get units. `None` if that has changed since the unit was formed.
+    pub(crate) workers: Option<usize>,
+    pub(crate) has_backlog: bool,
+    /// Transactions could run, but no worker has room for them.
+    pub(crate) is_saturated: bool,
+    /// How long a backlog must have lasted to be worth a trial.
+    pub(crate) delay_us: f64,
 }
 
-#[derive(Debug, Default)]
-struct ParallelSample {
-    since_ms: u64,
+/// Consecutive commits of a fixed number of workers that always had work.
+#[derive(Clone, Copy, Debug, Default)]
+struct ThroughputSample {
+    workers: usize,
+    commits: usize,
+    /// Transactions plus changes.
     size: f64,
-    cheap_us: f64,
+    wall_us: f64,
     busy_us: f64,
 }
 
-impl ParallelSample {
-    fn starting_at(since_ms: u64) -> Self {
+impl ThroughputSample {
+    /// The units may have begun before the sample did, so their busy time is a lower bound.
+    fn elapsed_us(self) -> f64 {
+        let busy_us = self.busy_us / self.workers as f64;
+        self.wall_us.max(busy_us).max(1.0)
+    }
+
+    /// The baseline may come from a slow moment, such as the start. So each of its workers counts
+    /// as at least as fast as one of this sample.
+    fn measure_speedup(self, baseline: Self) -> f64 {
+        let by_baseline_us = self.size * baseline.elapsed_us() / baseline.size;
+        by_baseline_us.min(self.busy_us / baseline.workers as f64) / self.elapsed_us()
+    }
+
+    /// Several workers commit in rounds, so only whole rounds show their throughput.
+    fn is_complete(self, baseline: Option<Self>) -> bool {
+        let needed_us = match baseline {
+            Some(baseline) if self.measure_speedup(baseline) >= CLEAR_SPEEDUP => SHORT_SAMPLE_US,
+            _ if self.workers == 1 => SERIAL_SAMPLE_US,
+            _ => PARALLEL_SAMPLE_US,
+        };
+        self.commits.is_multiple_of(self.workers) && self.elapsed_us() >= needed_us
+    }
+}
+
+/// Chooses the number of workers.
+#[derive(Debug, Default)]
+pub(crate) struct WorkerTrial {
+    most: usize,
+    workers: usize,
+    /// The throughput of the previous number of workers, while `workers` is on trial.
+    baseline: Option<ThroughputSample>,
+    sample: ThroughputSample,
+    /// The time of the last commit, if the workers were saturated then.
+    saturated_at_ms: Option<u64>,
+    /// For how long the workers have been busy with the current backlog.
+    backlog_us: f64,
+    delay_us: f64,
+    pause_ms: u64,
+    paused_until_ms: u64,
+    recheck_at_ms: u64,
+}
+
+impl WorkerTrial {
+    pub(crate) fn new(most: usize) -> Self {
         Self {
-            since_ms,
+            most,
+            workers: 1,
             ..Self::default()
         }
     }
-}
 
-/// Compares the throughput of several workers with that of one.
-#[derive(Debug, Default)]
-pub(crate) struct ScalingProbe {
-    /// The size of a single worker's recent work, which is the *baseline* for several workers.
-    baseline_size: f64,
-    baseline_cheap_us: f64,
-    baseline_us: f64,
-    sample: Option<ParallelSample>,
-    samples: u32,
-    pause_ms: u64,
-    paused_until_ms: u64,
-    /// For how long a single worker has been busy with the current backlog.
-    backlog_us: f64,
-}
-
-impl ScalingProbe {
-    /// Whether extra workers are paused, because they did not help.
-    pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
-        now_ms < self.paused_until_ms
+    /// How many workers should get units.
+    pub(crate) fn workers(&self) -> usize {
+        self.workers
     }
 
-    /// Whether several workers may run: no pause is in force, and one worker has proved too slow.
-    pub(crate) fn may_run_parallel(&self, now_ms: u64) -> bool {
-        let needed_us = if is_slow(self.baseline_us, self.baseline_cheap_us) {
-            BASELINE_US
+    /// Whether a backlog could bring more workers now.
+    pub(crate) fn may_grow(&self, now_ms: u64) -> bool {
+        self.workers < self.most && now_ms >= self.paused_until_ms
+    }
+
+    /// Whether the throughput is being measured.
+    pub(crate) fn is_running(&self, now_ms: u64, has_backlog: bool) -> bool {
+        self.baseline.is_some()
+            || has_backlog && self.may_grow(now_ms) && self.backlog_us >= self.delay_us
+    }
+
+    /// Lowers the number of workers to at most `workers`, but not below one.
+    pub(crate) fn limit_workers(&mut self, workers: usize) {
+        if workers.max(1) < self.workers {
+            self.workers = workers.max(1);
+            self.baseline = None;
+        }
+    }
+
+    pub(crate) fn record_commit(&mut self, now_ms: u64, commit: TrialCommit) {
+        let since_ms = self.saturated_at_ms.unwrap_or(now_ms);
+        self.saturated_at_ms = commit.is_saturated.then_some(now_ms);
+        self.delay_us = commit.delay_us;
+        if commit.has_backlog {
+            self.backlog_us += commit.work.busy_us as f64;
         } else {
-            LONG_BACKLOG_US
-        };
-        !self.is_paused(now_ms) && self.backlog_us >= needed_us
-    }
-
-    /// Records the commit of a unit that was formed for a single worker.
-    pub(crate) fn record_serial(&mut self, work: UnitWork, has_backlog: bool) {
-        let busy_us = work.busy_us as f64;
-        let old_weight = BASELINE_US / self.baseline_us.max(BASELINE_US);
-        self.baseline_size = self.baseline_size * old_weight + measure_size(work);
-        self.baseline_cheap_us = self.baseline_cheap_us * old_weight + work.cheap_us();
-        self.baseline_us = self.baseline_us.min(BASELINE_US) + busy_us;
-        self.backlog_us = if has_backlog {
-            self.backlog_us + busy_us
-        } else {
-            0.0
-        };
-        self.sample = None;
-    }
-
-    /// Records a commit with several workers. Throughput is measured only while all have work.
-    pub(crate) fn record_parallel(&mut self, now_ms: u64, work: UnitWork, is_saturated: bool) {
-        let Some(sample) = self.sample.as_mut().filter(|_| is_saturated) else {
-            self.sample = is_saturated.then(|| ParallelSample::starting_at(now_ms));
-            return;
-        };
-        sample.size += measure_size(work);
-        sample.cheap_us += cheap_us(1.0, work.changes as f64);
-        sample.busy_us += work.busy_us as f64;
-        let elapsed_ms = now_ms.saturating_sub(sample.since_ms);
-        if elapsed_ms < SAMPLE_DURATION_MS {
+            self.backlog_us = 0.0;
+            self.baseline.take_if(|_| !commit.is_saturated);
+        }
+        let mut sample = std::mem::take(&mut self.sample);
+        if !self.is_running(now_ms, commit.has_backlog) {
+            if commit.has_backlog && self.workers > 1 && now_ms >= self.recheck_at_ms {
+                self.workers = self.workers.div_ceil(2);
+                self.paused_until_ms = now_ms;
+                self.recheck_at_ms = now_ms + RECHECK_MS;
+            }
             return;
         }
-        // The baseline may come from a slow moment, such as startup, so one worker's time is capped
-        // at the workers' total busy time. Work that does not wait gains nothing from more workers.
-        let by_baseline_us = sample.size * self.baseline_us / self.baseline_size.max(1.0);
-        let serial_us = by_baseline_us.min(sample.busy_us);
-        let is_cheap = sample.busy_us < sample.cheap_us;
-        if is_cheap || serial_us < SPEEDUP_MIN * 1_000.0 * elapsed_ms as f64 {
-            let pause_ms = (self.pause_ms * 4).clamp(FIRST_PAUSE_MS, PAUSE_MAX_MS);
-            *self = Self {
-                pause_ms,
-                paused_until_ms: now_ms + pause_ms,
-                ..Self::default()
-            };
-        } else if self.samples >= SAMPLES_MAX {
-            // A long backlog stays long, but one worker must be measured before the next trial.
-            *self = Self {
-                backlog_us: self.backlog_us - BASELINE_US,
-                ..Self::default()
-            };
+        let is_measurable = |workers: &usize| commit.is_saturated && *workers <= self.workers;
+        let Some(workers) = commit.workers.filter(is_measurable) else {
+            return;
+        };
+        sample.workers = workers;
+        sample.commits += 1;
+        sample.size += (commit.work.transactions + commit.work.changes) as f64;
+        sample.busy_us += commit.work.busy_us as f64;
+        if workers > 1 {
+            sample.wall_us += now_ms.saturating_sub(since_ms) as f64 * 1_000.0;
+        }
+        if sample.is_complete(self.baseline) {
+            self.judge_sample(now_ms, sample, commit.has_backlog);
         } else {
-            self.samples += 1;
-            self.sample = Some(ParallelSample::starting_at(now_ms));
+            self.sample = sample;
+        }
+    }
+
+    fn judge_sample(&mut self, now_ms: u64, sample: ThroughputSample, has_backlog: bool) {
+        self.recheck_at_ms = now_ms + RECHECK_MS;
+        // The subscriber may have refused some of the sessions.
+        self.workers = sample.workers;
+        if let Some(baseline) = self.baseline.take()
+            && (sample.workers <= baseline.workers
+                || sample.measure_speedup(baseline) < SPEEDUP_MIN)
+        {
+            if now_ms > self.paused_until_ms + PAUSE_MAX_MS {
+                self.pause_ms = 0;
+            }
+            self.workers = baseline.workers;
+            self.pause_ms = (self.pause_ms * 4).clamp(FIRST_PAUSE_MS, PAUSE_MAX_MS);
+            self.paused_until_ms = now_ms + self.pause_ms;
+        } else if has_backlog && self.workers < self.most {
+            self.baseline = Some(sample);
+            self.workers = self.most.min(2 * self.workers);
         }
     }
 }
@@ -140,113 +191,123 @@ impl ScalingProbe {
 mod tests {
     use super::*;
 
-    const SLOW: UnitWork = UnitWork {
-        transactions: 1,
-        changes: 4,
-        bytes: 400,
+    const UNIT: UnitWork = UnitWork {
+        transactions: 10,
+        changes: 40,
+        bytes: 4_000,
         tables: 1,
         is_guarded_group: false,
-        busy_us: 4_000,
+        busy_us: 40_000,
     };
 
-    /// The fraction of five minutes spent with several workers, if they commit at this interval.
-    fn parallel_share(interval_ms: u64) -> f64 {
-        let (mut trial, mut now_ms, mut parallel_ms) = (ScalingProbe::default(), 0, 0);
-        while now_ms < 300_000 {
-            if trial.may_run_parallel(now_ms) {
-                now_ms += interval_ms;
-                parallel_ms += interval_ms;
-                trial.record_parallel(now_ms, SLOW, true);
-            } else {
-                now_ms += SLOW.busy_us / 1_000;
-                trial.record_serial(SLOW, true);
+    /// A server on which at most `cores` units make progress at once.
+    struct Server {
+        trial: WorkerTrial,
+        now_ms: u64,
+        cores: usize,
+        has_backlog: bool,
+        delay_us: f64,
+    }
+
+    impl Server {
+        fn new(most: usize, cores: usize) -> Self {
+            Self {
+                trial: WorkerTrial::new(most),
+                now_ms: 0,
+                cores,
+                has_backlog: true,
+                delay_us: 0.0,
             }
         }
-        parallel_ms as f64 / now_ms as f64
+
+        /// Returns the number of workers that ran for the longest time, and its share of the time.
+        fn run(&mut self, duration_ms: u64) -> (usize, f64) {
+            let (end_ms, mut spent_ms) = (self.now_ms + duration_ms, [0; 9]);
+            while self.now_ms < end_ms {
+                let workers = self.trial.workers();
+                let interval_ms = UNIT.busy_us / 1_000 / workers.min(self.cores) as u64;
+                self.now_ms += interval_ms;
+                spent_ms[workers] += interval_ms;
+                let busy_us = interval_ms * 1_000 * workers as u64;
+                let commit = TrialCommit {
+                    work: UnitWork { busy_us, ..UNIT },
+                    workers: Some(workers),
+                    has_backlog: self.has_backlog,
+                    is_saturated: true,
+                    delay_us: self.delay_us,
+                };
+                self.trial.record_commit(self.now_ms, commit);
+            }
+            let usual = (1..9).max_by_key(|workers| spent_ms[*workers]).unwrap();
+            (usual, spent_ms[usual] as f64 / duration_ms as f64)
+        }
     }
 
     #[test]
-    fn several_workers_stay_only_if_they_are_faster() {
-        assert!(parallel_share(1) > 0.99);
-        assert!((0.01..0.03).contains(&parallel_share(4)));
+    fn workers_double_while_that_raises_the_throughput() {
+        for (most, cores, expected) in [(8, 1, 1), (8, 2, 2), (8, 4, 4), (8, 64, 8), (5, 64, 5)] {
+            let (workers, share) = Server::new(most, cores).run(300_000);
+            assert_eq!(workers, expected, "{cores} cores");
+            assert!(share > 0.95, "{cores} cores: {share}");
+        }
     }
 
     #[test]
-    fn a_backlog_is_a_second_of_work_at_the_faster_of_two_rates() {
+    fn a_clear_gain_brings_all_workers_quickly() {
+        let mut server = Server::new(8, 64);
+        server.run(400);
+        assert_eq!(server.trial.workers(), 8);
+    }
+
+    #[test]
+    fn workers_that_no_longer_help_are_given_up() {
+        let mut server = Server::new(8, 64);
+        server.run(10_000);
+        server.cores = 1;
+        server.run(180_000);
+        assert_eq!(server.run(60_000).0, 1);
+    }
+
+    #[test]
+    fn a_trial_needs_a_backlog_that_has_outlasted_the_delay() {
+        for (has_backlog, delay_us, expected) in [(false, 0.0, 1), (true, 5e6, 1), (true, 1e6, 8)] {
+            let mut server = Server::new(8, 64);
+            (server.has_backlog, server.delay_us) = (has_backlog, delay_us);
+            server.run(4_000);
+            assert_eq!(server.trial.workers(), expected, "{delay_us} µs");
+        }
+    }
+
+    #[test]
+    fn a_slow_start_does_not_keep_workers_that_take_turns() {
+        let sample = |workers, wall_us, busy_us| ThroughputSample {
+            workers,
+            commits: 8,
+            size: 100.0,
+            wall_us,
+            busy_us,
+        };
+        let speedup = sample(2, 1_000.0, 1_000.0).measure_speedup(sample(1, 0.0, 9_000.0));
+        assert!(speedup < SPEEDUP_MIN);
+    }
+
+    #[test]
+    fn a_backlog_is_measured_at_the_faster_of_two_rates() {
         let stalled = UnitWork {
-            busy_us: 2_000_000,
-            ..SLOW
+            busy_us: 20_000_000,
+            ..UNIT
         };
         for (waiting, last, previous, expected) in [
-            (249, SLOW, Some(SLOW), false),
-            (250, SLOW, Some(SLOW), true),
-            (250, SLOW, None, true),
-            (100, stalled, Some(SLOW), false),
-            (100, SLOW, Some(stalled), false),
+            (249, UNIT, Some(UNIT), false),
+            (250, UNIT, Some(UNIT), true),
+            (250, UNIT, None, true),
+            (100, stalled, Some(UNIT), false),
+            (100, UNIT, Some(stalled), false),
             (1, stalled, Some(stalled), true),
             (0, stalled, Some(stalled), false),
         ] {
             let found = is_backlog(waiting, last, previous);
             assert_eq!(found, expected, "{waiting} after {previous:?}, {last:?}");
-        }
-    }
-
-    #[test]
-    fn a_slow_start_does_not_keep_workers_that_gain_nothing() {
-        let in_turn = UnitWork {
-            busy_us: 1_000,
-            ..SLOW
-        };
-        let without_waits = UnitWork {
-            transactions: 16,
-            changes: 64,
-            busy_us: 2_000,
-            ..SLOW
-        };
-        for work in [in_turn, without_waits] {
-            let mut trial = ScalingProbe::default();
-            (0..50).for_each(|_| trial.record_serial(SLOW, true));
-            assert!(trial.may_run_parallel(0));
-            (0..=SAMPLE_DURATION_MS).for_each(|now_ms| trial.record_parallel(now_ms, work, true));
-            assert!(!trial.may_run_parallel(SAMPLE_DURATION_MS), "{work:?}");
-        }
-    }
-
-    #[test]
-    fn a_slow_first_unit_starts_no_trial() {
-        let mut trial = ScalingProbe::default();
-        let lasting = |busy_us| UnitWork { busy_us, ..SLOW };
-        trial.record_serial(lasting(50_000), true);
-        for _ in 0..5_000 {
-            assert!(!trial.may_run_parallel(0));
-            trial.record_serial(lasting(100), true);
-        }
-    }
-
-    #[test]
-    fn a_trial_needs_a_backlog_and_a_long_one_if_the_units_are_heavy() {
-        let large_rows = UnitWork {
-            bytes: 40_000,
-            ..SLOW
-        };
-        let many_tables = UnitWork { tables: 12, ..SLOW };
-        let guarded = UnitWork {
-            is_guarded_group: true,
-            ..SLOW
-        };
-        for (work, has_backlog, expected) in [
-            (SLOW, false, None),
-            (SLOW, true, Some(152)),
-            (large_rows, true, Some(5_000)),
-            (many_tables, true, Some(5_000)),
-            (guarded, true, Some(5_000)),
-        ] {
-            let mut trial = ScalingProbe::default();
-            let started_ms = (4..60_000).step_by(4).find(|now_ms| {
-                trial.record_serial(work, has_backlog);
-                trial.may_run_parallel(*now_ms)
-            });
-            assert_eq!(started_ms, expected, "{work:?}");
         }
     }
 }

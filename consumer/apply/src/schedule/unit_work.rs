@@ -2,20 +2,14 @@
 
 use std::collections::HashSet;
 
-use crate::schedule::pace::{cheap_us, is_slow};
 use crate::transaction::unit::{JOIN_UNIT_CHANGES_MIN, Unit};
 
-/// The most time that a byte of large rows takes on a server that does not wait.
-const BYTE_US: f64 = 0.1;
 /// A unit has *many tables* if it has more than this.
 const FEW_TABLES: usize = 8;
 /// The time for the statements of each further table, which a session must also plan once.
 const TABLE_US: f64 = 1_500.0;
 /// With this many changes, a table's INSERTs, UPDATEs and DELETEs can each share a statement.
 const CHANGES_PER_TABLE: usize = 40;
-/// A guarded group checks each change for conflicts, and its statements are slow to plan. Only a
-/// long one shows that the server waits; more workers would keep the groups too small to fold.
-const GUARDED_GROUP_US: f64 = 100_000.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UnitWork {
@@ -31,8 +25,7 @@ pub(crate) struct UnitWork {
 impl UnitWork {
     /// `changes` includes those that arrived while the unit ran.
     pub(crate) fn measure(unit: &Unit, changes: usize, busy_us: u64) -> Self {
-        let pieces = unit.transactions.iter().flat_map(|one| &one.pieces);
-        let targets = pieces.flat_map(|piece| piece.targets().iter().flatten());
+        let targets = unit.pieces().flat_map(|piece| piece.targets()).flatten();
         let tables: HashSet<u32> = targets.map(|mapped| mapped.relation().oid).collect();
         Self {
             transactions: unit.transactions.len(),
@@ -48,24 +41,9 @@ impl UnitWork {
         self.busy_us as f64 / self.transactions.max(1) as f64
     }
 
-    /// The most time that the unit takes without waiting. Its transactions share one commit.
-    pub(crate) fn cheap_us(self) -> f64 {
-        let rows_us = cheap_us(1.0, self.changes as f64).max(BYTE_US * self.bytes as f64);
-        let guards_us = if self.is_guarded_group {
-            GUARDED_GROUP_US
-        } else {
-            0.0
-        };
-        rows_us + self.tables_us() + guards_us
-    }
-
-    /// The part of [`Self::cheap_us`] that is due to many tables.
+    /// The time that the unit needs because it has many tables.
     pub(crate) fn tables_us(self) -> f64 {
         TABLE_US * self.count_extra_tables() as f64
-    }
-
-    pub(crate) fn is_slow(self) -> bool {
-        is_slow(self.busy_us as f64, self.cheap_us())
     }
 
     /// How many such transactions a unit needs, so that the changes of each table share statements.

@@ -1,8 +1,8 @@
 //! The condition by which a statement finds its row.
 //!
 //! Values are compared as the subscriber's column would hold them, in the collation of the index
-//! that finds the row, and so that an index can serve; the SQL of one row, of many and of the
-//! resolver says the same ([`equal`]).
+//! that finds the row, and so that an index can serve; the SQL of one row and of many says the
+//! same ([`equal`]).
 //!
 //! With stale statistics, the planner can prefer an index that reads many rows for one key. A table
 //! that has such an index gets two equivalent conditions: the plain one, and a slower one that only

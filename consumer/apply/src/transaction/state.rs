@@ -23,7 +23,7 @@ pub enum State {
     Unknown,
     /// The unit waits until each earlier unit has committed, or has its COMMIT on the same worker.
     Serial,
-    /// The unit waits for its predecessors and for a worker.
+    /// The unit waits for a worker, and for its predecessors unless it can be split.
     Ready,
     /// The unit was sent to a worker.
     Running,

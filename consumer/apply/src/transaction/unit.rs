@@ -283,14 +283,18 @@ impl Unit {
         self.ending().is_none()
     }
 
+    /// The pieces of all its transactions, in order.
+    pub(crate) fn pieces(&self) -> impl Iterator<Item = &Arc<Piece>> {
+        self.transactions.iter().flat_map(|one| &one.pieces)
+    }
+
     /// The allowed clock skew, if the unit has several transactions and its stream resolves
     /// conflicts by comparing commit times (a *guarded group*). Otherwise `None`.
     pub(crate) fn group_skew_ms(&self) -> Option<u64> {
         if self.transactions.len() < 2 {
             return None;
         }
-        let mut pieces = self.transactions.iter().flat_map(|one| &one.pieces);
-        pieces.find_map(|piece| piece.skew_ms)
+        self.pieces().find_map(|piece| piece.skew_ms)
     }
 
     /// The Kafka offset of the unit's first record.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::busy_timer::BusyTimer;
 use super::missing_rows::SentChanges;
 use super::order::OrderedAttempt;
 use super::pending::ExpectedReply;
@@ -23,6 +24,8 @@ pub(super) struct UnitInFlight {
     pub(super) attempt: OrderedAttempt,
     pub(super) summary: Summary,
     pub(super) timer: BusyTimer,
+    /// Earlier units of the lane may have been running when the unit began.
+    pub(super) overlaps: bool,
     /// The lane's count of consecutive lock timeouts when the unit began.
     pub(super) lock_timeouts: u32,
     /// The OIDs of the tables to mark as out of sync, because an UPDATE found no row.
@@ -37,7 +40,13 @@ pub(super) struct UnitInFlight {
 }
 
 impl UnitInFlight {
-    pub(super) fn new(run: u64, unit: &Arc<Unit>, lock_timeouts: u32, now_us: u64) -> Self {
+    pub(super) fn new(
+        run: u64,
+        unit: &Arc<Unit>,
+        overlaps: bool,
+        lock_timeouts: u32,
+        now_us: u64,
+    ) -> Self {
         Self {
             attempt: OrderedAttempt { run, unit: unit.id },
             summary: Summary {
@@ -45,6 +54,7 @@ impl UnitInFlight {
                 ..Summary::default()
             },
             timer: BusyTimer::start(now_us),
+            overlaps,
             lock_timeouts,
             missed_updates: BTreeSet::new(),
             has_kept_row: false,
@@ -203,81 +213,4 @@ fn expect_rows(expected: u64, counted: u64, mapped: &Mapped) -> Result<(), Box<F
         error: None,
         relation: mapped.relation().sql(),
     }))
-}
-
-/// Measures how long the server works on a unit. Time spent waiting for the previous unit, or for
-/// the next piece from Kafka, does not count.
-#[derive(Debug, Default)]
-pub(super) struct BusyTimer {
-    started_us: u64,
-    paused_since_us: Option<u64>,
-    paused_us: u64,
-    busy_us: Option<u64>,
-}
-
-impl BusyTimer {
-    fn start(now_us: u64) -> Self {
-        Self {
-            started_us: now_us,
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn age_ms(&self, now_us: u64) -> u64 {
-        now_us.saturating_sub(self.started_us) / 1_000
-    }
-
-    pub(super) fn pause(&mut self, now_us: u64) {
-        self.paused_since_us.get_or_insert(now_us);
-    }
-
-    fn resume(&mut self, now_us: u64) {
-        if let Some(since_us) = self.paused_since_us.take() {
-            self.paused_us += now_us.saturating_sub(since_us);
-        }
-    }
-
-    pub(super) fn is_stopped(&self) -> bool {
-        self.busy_us.is_some()
-    }
-
-    /// Returns the busy time since the start or `last_commit_us`. The first call fixes the result.
-    pub(super) fn stop(&mut self, last_commit_us: u64, now_us: u64) -> u64 {
-        self.resume(now_us);
-        let from_us = self.started_us.max(last_commit_us) + self.paused_us;
-        *self.busy_us.get_or_insert(now_us.saturating_sub(from_us))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// In microseconds: the unit's start, the end of the previous unit, the pauses, the unit's end,
-    /// and the expected busy time.
-    type Case = (u64, u64, &'static [(u64, u64)], u64, u64);
-
-    #[test]
-    fn a_session_is_busy_while_the_server_is_waited_for() {
-        const CASES: &[Case] = &[
-            (10, 0, &[], 15, 5),
-            (10, 12, &[], 15, 3),
-            (10, 0, &[(12, 112)], 115, 5),
-            (10, 12, &[(13, 113), (114, 214)], 216, 4),
-            (10, 0, &[(12, 112)], 112, 2),
-        ];
-        for &(begun, free, pauses, ended, busy) in CASES {
-            let mut timer = BusyTimer::start(begun);
-            for &(from, to) in pauses {
-                timer.pause(from);
-                timer.pause(to);
-                // The last piece may end the unit without a `resume`.
-                if to < ended {
-                    timer.resume(to);
-                }
-            }
-            assert_eq!(timer.stop(free, ended), busy, "{begun} {free} {pauses:?}");
-            assert_eq!(timer.stop(ended, 1_000), busy);
-        }
-    }
 }

@@ -7,6 +7,7 @@
 //!   and commit after a COMMIT of the first had failed.
 //! - No statement is written between COMMIT and BEGIN; it would join the next transaction.
 //! - COMMIT is part of the burst only if nothing depends on the unit's row counts.
+//! - A split unit reports its row counts only after its late changes, so both parts are checked.
 //! - A failure drops all orders of the same generation (`run`). The server skips those it has.
 //!
 //! Races:
@@ -24,6 +25,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::busy_timer::UnitTime;
 use super::encoder::ChangeEncoder;
 use super::flight::UnitInFlight;
 use super::order::{Order, OrderQueue, OrderedAttempt};
@@ -34,6 +36,7 @@ use super::settings::Settings;
 use super::sink::Sink;
 use super::writer::{UnitWriter, WriteStage};
 use crate::change::failure::Failure;
+use crate::protocol::action::Overlap;
 use crate::protocol::event::{CommitTag, Event};
 use crate::resolution::Resolved;
 use crate::schedule::commit_order::OnMissing;
@@ -109,6 +112,8 @@ pub struct Worker {
     pending: PendingReplies,
     /// Units between BEGIN and the reply to COMMIT, oldest first.
     flights: VecDeque<UnitInFlight>,
+    /// The replies that are due before the server begins the newest unit's late changes.
+    early_replies: usize,
     rollback: Option<RollbackReasons>,
     needs_flush: bool,
     unsynced_since_us: Option<u64>,
@@ -125,6 +130,7 @@ impl Worker {
             orders: OrderQueue::default(),
             pending: PendingReplies::default(),
             flights: VecDeque::new(),
+            early_replies: 0,
             rollback: None,
             needs_flush: false,
             unsynced_since_us: None,
@@ -224,7 +230,9 @@ impl Worker {
         match self.writer.stage() {
             WriteStage::Idle if !self.is_sync_overdue(now_us) => self.orders.pop(),
             WriteStage::Open => self.orders.pop(),
-            WriteStage::Held => self.orders.pop_decision(self.flights.back()?.attempt),
+            WriteStage::Split | WriteStage::Held => {
+                self.orders.pop_decision(self.flights.back()?.attempt)
+            }
             _ => None,
         }
     }
@@ -236,6 +244,7 @@ impl Worker {
                     run,
                     unit,
                     commit,
+                    overlap,
                     singly,
                     ..
                 },
@@ -247,10 +256,12 @@ impl Worker {
                 }
                 self.unsynced_since_us.get_or_insert(now_us);
                 let timeouts = self.peers.lock_timeouts();
+                let overlaps = !matches!(overlap, Overlap::None);
                 self.flights
-                    .push_back(UnitInFlight::new(run, &unit, timeouts, now_us));
+                    .push_back(UnitInFlight::new(run, &unit, overlaps, timeouts, now_us));
                 let out = &mut self.pending.output(sink);
-                self.writer.begin(&unit, commit, singly, timeouts, out);
+                self.writer
+                    .begin(&unit, commit, overlap, singly, timeouts, out);
             }
             (
                 Order::Extend {
@@ -264,7 +275,20 @@ impl Worker {
                 let out = &mut self.pending.output(sink);
                 self.writer.extend(unit, extension, age_ms, out);
             }
-            (Order::Commit { .. }, WriteStage::Held, _) => self.commit(sink),
+            (Order::Resume { .. }, WriteStage::Split, Some(flight)) => {
+                flight.timer.start_late_changes(now_us);
+                self.early_replies = self.pending.len();
+                if self.early_replies > 0 {
+                    sink.flush();
+                }
+                self.writer.resume(&mut self.pending.output(sink));
+            }
+            (Order::Commit { .. }, WriteStage::Held, Some(flight)) => {
+                if flight.overlaps {
+                    flight.timer.start_commit(now_us);
+                }
+                self.commit(sink);
+            }
             (Order::Abandon { run, unit }, ..) => self.abandon(OrderedAttempt { run, unit }),
             (order, stage, _) => {
                 let name = order.name();
@@ -299,6 +323,7 @@ impl Worker {
         sink: &mut impl Sink,
     ) -> Result<(), OutOfStep> {
         let batched = self.pending.front().and_then(ExpectedReply::batched_oid);
+        let overlaps = self.flights.front().is_some_and(|flight| flight.overlaps);
         let (rows, tag) = match reply {
             Reply::Completed(rows) => (rows, CommitTag::RollBack),
             Reply::Committed => (0, CommitTag::Commit),
@@ -321,7 +346,7 @@ impl Worker {
                 rollback.is_aborted = true;
                 rollback.is_lock_timeout = error.is_lock_timeout();
                 let failure = error.into_failure(self.pending.front());
-                self.writer.statement_failed(batched, &failure);
+                self.writer.statement_failed(batched, overlaps, &failure);
                 // Replace a recorded failure, which may be a later unit's, but not a rerun request.
                 if !rollback.failure.as_deref().is_some_and(is_rerun_request) {
                     rollback.failure = Some(Box::new(failure));
@@ -334,11 +359,17 @@ impl Worker {
         {
             self.peers.lock_times().record_reply(due, rows, took_us);
         }
+        if self.early_replies > 0
+            && let Some(flight) = self.flights.back_mut()
+        {
+            self.early_replies -= 1;
+            flight.timer.start_late_changes(now_us);
+        }
         match (self.pending.complete(), self.flights.front_mut()) {
             (Some(ExpectedReply::Commit), Some(_)) => self.report_commit(tag, now_us, sink),
             (Some(due), Some(flight)) => {
                 if let Err(failure) = flight.count(due, rows) {
-                    self.writer.statement_failed(batched, &failure);
+                    self.writer.statement_failed(batched, overlaps, &failure);
                     self.fail(failure);
                 }
             }
@@ -347,14 +378,14 @@ impl Worker {
         Ok(())
     }
 
-    /// Runs when no reply is due. Pauses an open unit's timer, or reports the outcome of a unit
-    /// that waits for the engine's order to commit.
+    /// Runs when no reply is due. Pauses the timer of an open or split unit, or reports the outcome
+    /// of a unit that waits for the engine's order to commit.
     fn on_all_answered(&mut self, now_us: u64, sink: &mut impl Sink) {
         let Some(flight) = self.flights.front_mut() else {
             return;
         };
         match self.writer.stage() {
-            WriteStage::Open => flight.timer.pause(now_us),
+            WriteStage::Open | WriteStage::Split => flight.timer.pause(now_us),
             WriteStage::Held if !flight.timer.is_stopped() => {
                 flight.timer.stop(self.last_commit_us, now_us);
                 if self.settings.on_missing == OnMissing::Error
@@ -383,7 +414,7 @@ impl Worker {
         if self.flights.is_empty() {
             self.peers.became_idle();
         }
-        let busy_us = flight.timer.stop(self.last_commit_us, now_us);
+        let UnitTime { busy_us, late_us } = flight.timer.finish(self.last_commit_us, now_us);
         self.last_commit_us = now_us;
         if tag == CommitTag::Commit {
             self.peers.committed();
@@ -395,6 +426,7 @@ impl Worker {
             unit: flight.attempt.unit,
             tag,
             busy_us,
+            late_us,
         });
     }
 
@@ -450,6 +482,7 @@ impl Worker {
             return;
         };
         self.flights.clear();
+        self.early_replies = 0;
         self.peers.became_idle();
         let (worker, OrderedAttempt { run, unit }) = (self.settings.id, flight.attempt);
         if rollback.abandoned == Some(flight.attempt) {

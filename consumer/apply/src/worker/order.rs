@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use walbraid_schemas::Lsn;
 
+use crate::protocol::action::Overlap;
 use crate::schedule::commit_order::Commit;
 use crate::transaction::unit::{Extension, Unit, UnitId};
 
@@ -19,6 +20,8 @@ pub enum Order {
         unit: Arc<Unit>,
         /// When the unit's COMMIT is sent.
         commit: Commit,
+        /// Whether earlier units may still be running.
+        overlap: Overlap,
         /// Whether to use one statement for each change, instead of batches.
         singly: bool,
         /// If set, unique violations are conflicts in the units up to this commit LSN.
@@ -32,6 +35,11 @@ pub enum Order {
         unit: UnitId,
         /// The next piece of the unit's transaction.
         extension: Extension,
+    },
+    /// Apply the late changes of the split unit.
+    Resume {
+        /// The run number: a per-worker generation, which a failure or a takeover raises.
+        run: u64,
     },
     /// Commit the unit whose row counts the worker has reported.
     Commit {
@@ -53,6 +61,7 @@ impl Order {
         match self {
             Self::Run { .. } => "Run",
             Self::Extend { .. } => "Extend",
+            Self::Resume { .. } => "Resume",
             Self::Commit { .. } => "Commit",
             Self::Abandon { .. } => "Abandon",
         }
@@ -62,6 +71,7 @@ impl Order {
         match self {
             Self::Run { run, .. }
             | Self::Extend { run, .. }
+            | Self::Resume { run }
             | Self::Commit { run }
             | Self::Abandon { run, .. } => *run,
         }
@@ -97,9 +107,11 @@ impl OrderQueue {
         self.queue.pop_front()
     }
 
-    /// Takes the `Commit` or `Abandon` order for which `held` waits, wherever it is in the queue.
+    /// Takes the `Resume`, `Commit` or `Abandon` for which `held` waits, wherever it is queued.
     pub(super) fn pop_decision(&mut self, held: OrderedAttempt) -> Option<Order> {
-        let decides = |order: &Order| matches!(order, Order::Commit { .. }) || order.abandons(held);
+        let decides = |order: &Order| {
+            matches!(order, Order::Resume { .. } | Order::Commit { .. }) || order.abandons(held)
+        };
         let index = self.queue.iter().position(decides)?;
         self.queue.remove(index)
     }
@@ -109,13 +121,14 @@ impl OrderQueue {
         orders.any(|order| matches!(order, Order::Abandon { .. }))
     }
 
-    /// Returns whether an order abandons `attempt`. If so, removes that order and the unit's queued
-    /// pieces. The engine sends nothing more for the unit until its rollback has been reported.
+    /// Returns whether an order abandons `attempt`. If so, removes all queued orders for that
+    /// unit. The engine sends nothing more for the unit until its rollback has been reported.
     pub(super) fn take_abandon(&mut self, attempt: OrderedAttempt) -> bool {
         let found = self.queue.iter().any(|order| order.abandons(attempt));
         if found {
             self.queue.retain(|order| match order {
                 Order::Extend { unit, .. } | Order::Abandon { unit, .. } => *unit != attempt.unit,
+                Order::Resume { .. } => false,
                 _ => true,
             });
         }

@@ -83,6 +83,10 @@ impl PendingReplies {
         self.queue.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
     pub(super) fn front(&self) -> Option<&ExpectedReply> {
         self.queue.front()
     }

@@ -2,6 +2,8 @@
 //!
 //! The writer never waits for a reply. It pauses when the sink is full and resumes at the same
 //! change. Progress comes last because only a transaction's last record has its end position.
+//!
+//! A split unit passes the encoder twice: first its early changes, and later its late ones.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +19,9 @@ use super::sink::Sink;
 use super::store::StoreWriter;
 use crate::change::batch::Sharing;
 use crate::change::failure::{Failure, Place};
+use crate::dependency::late::LateChanges;
 use crate::mapping::table_of;
+use crate::protocol::action::Overlap;
 use crate::protocol::event::Event;
 use crate::schedule::commit_order::Commit;
 use crate::sql::batch_form::BatchReach;
@@ -29,6 +33,8 @@ pub(super) enum WriteStage {
     Writing,
     /// The unit's next piece has not arrived.
     Open,
+    /// The early changes are written. The late ones follow when the engine orders it.
+    Split,
     /// COMMIT can follow at once.
     Complete,
     /// COMMIT follows when the unit's row counts have been checked.
@@ -45,6 +51,16 @@ struct ChangeCursor {
     written: usize,
     /// The number of changes of the newest transaction that have been added to `pieces`.
     queued: usize,
+    /// The number of the unit's changes that this pass has written or left out.
+    passed: usize,
+}
+
+#[derive(Debug)]
+struct SplitUnit {
+    unit: Arc<Unit>,
+    late: Arc<LateChanges>,
+    /// The early changes are written, and the late ones are due.
+    is_resumed: bool,
 }
 
 #[derive(Debug)]
@@ -54,6 +70,7 @@ pub(super) struct UnitWriter {
     lock_timeout: LockTimeout,
     stage: WriteStage,
     cursor: ChangeCursor,
+    split: Option<SplitUnit>,
     commit: Commit,
     ending: Option<Ending>,
     /// The open unit's ID and the size in bytes of its piece that is being written.
@@ -72,6 +89,7 @@ impl UnitWriter {
             lock_timeout: LockTimeout::new(settings.lock_timeout_ms),
             stage: WriteStage::Idle,
             cursor: ChangeCursor::default(),
+            split: None,
             commit: Commit::InBurst,
             ending: None,
             extension: None,
@@ -90,9 +108,18 @@ impl UnitWriter {
     }
 
     /// Records a failure. `batched` is the table's OID for batched, merged or postponed changes.
-    pub(super) fn statement_failed(&mut self, batched: Option<u32>, failure: &Failure) {
+    /// If the unit overlaps with earlier ones, those explain a collision or a missing row better
+    /// than its batches do.
+    pub(super) fn statement_failed(
+        &mut self,
+        batched: Option<u32>,
+        overlaps: bool,
+        failure: &Failure,
+    ) {
         if let Some(relation) = batched {
-            self.encoder.fallbacks.record(relation, failure);
+            if !overlaps {
+                self.encoder.fallbacks.record(relation, failure);
+            }
             self.encoder.postponed.record_failure(relation);
         }
     }
@@ -103,8 +130,9 @@ impl UnitWriter {
 
     pub(super) fn begin(
         &mut self,
-        unit: &Unit,
+        unit: &Arc<Unit>,
         commit: Commit,
+        overlap: Overlap,
         singly: bool,
         lock_timeouts: u32,
         out: &mut StatementOutput<'_, impl Sink>,
@@ -119,6 +147,28 @@ impl UnitWriter {
         out.expecting(ExpectedReply::Control).begin_unit(unit);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         self.encoder.begin_group(unit, out);
+        self.split = match overlap {
+            Overlap::None | Overlap::Whole => None,
+            Overlap::Split(late) => Some(SplitUnit {
+                unit: Arc::clone(unit),
+                late,
+                is_resumed: false,
+            }),
+        };
+        self.queue_unit(unit, out);
+    }
+
+    pub(super) fn resume(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        if let Some(split) = &mut self.split {
+            split.is_resumed = true;
+            self.stage = WriteStage::Writing;
+            let unit = Arc::clone(&split.unit);
+            self.queue_unit(&unit, out);
+        }
+    }
+
+    fn queue_unit(&mut self, unit: &Unit, out: &mut StatementOutput<'_, impl Sink>) {
+        self.cursor.passed = 0;
         for (index, transaction) in unit.transactions.iter().enumerate() {
             self.cursor.queued = 0;
             for piece in &transaction.pieces {
@@ -175,10 +225,15 @@ impl UnitWriter {
                     change: first.change + self.cursor.written,
                     ..*first
                 };
-                self.encoder
-                    .write(change, piece.targets(), place, out)
-                    .map_err(|error| Box::new(Failure::Build { error, place }))?;
+                let is_due =
+                    |split: &SplitUnit| split.late.contains(self.cursor.passed) == split.is_resumed;
+                if self.split.as_ref().is_none_or(is_due) {
+                    self.encoder
+                        .write(change, piece.targets(), place, out)
+                        .map_err(|error| Box::new(Failure::Build { error, place }))?;
+                }
                 self.cursor.written += 1;
+                self.cursor.passed += 1;
             }
             // Do not report an extension as consumed while its statements still fill the sink.
             if out.sink.is_full() {
@@ -194,6 +249,16 @@ impl UnitWriter {
         if let Some(failure) = self.encoder.folding.failure.take() {
             return Err(failure);
         }
+        if let Some(split) = self.split.as_ref().filter(|split| !split.is_resumed) {
+            // A slot that is newer than the mappings would decode the changes out of order.
+            let mut targets = split.unit.pieces().flat_map(|piece| piece.targets());
+            if let Some(mapped) = targets.find_map(|target| target.as_ref().ok()) {
+                self.encoder.check_readers(mapped, out);
+            }
+            self.stage = WriteStage::Split;
+            return Ok(());
+        }
+        self.split = None;
         self.encoder.write_insert_check(out);
         self.release_extension(out.sink);
         self.stage = match (&self.ending, self.commit) {
@@ -224,6 +289,7 @@ impl UnitWriter {
     ) -> Vec<String> {
         self.stage = WriteStage::Idle;
         self.cursor = ChangeCursor::default();
+        self.split = None;
         self.ending = None;
         self.release_extension(sink);
         unconfirmed.map(|id| self.encoder.forget(id)).collect()

@@ -142,6 +142,7 @@ impl Lane {
             unit: unit.id,
             tag: CommitTag::Commit,
             busy_us: 0,
+            late_us: 0,
         })
     }
 

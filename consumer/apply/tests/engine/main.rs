@@ -6,11 +6,11 @@ mod cross_lane;
 mod handover;
 mod lane;
 mod large;
+mod late_changes;
 mod parallel;
 mod pool;
 mod prepared;
 mod recorder;
-mod resolver;
 
 mod tables;
 mod tally;
@@ -357,6 +357,7 @@ fn a_commit_answered_with_rollback_is_no_commit() {
         unit: unit.id,
         tag,
         busy_us: 0,
+        late_us: 0,
     });
     assert_eq!(take_over(&actions), Some(TakeOver::OutcomeUnknown));
     assert_eq!(lane.engine.status().applied_lsn, Lsn(100));
@@ -445,6 +446,7 @@ fn what_comes_from_a_swept_run_says_nothing() {
         unit,
         tag,
         busy_us: 0,
+        late_us: 0,
     });
     assert!(stop(&actions).is_none());
     assert_eq!(lane.engine.status().applied_lsn, Lsn(100));
@@ -462,6 +464,7 @@ fn a_commit_out_of_turn_ends_the_process() {
         unit: UnitId(99),
         tag,
         busy_us: 0,
+        late_us: 0,
     });
     assert_eq!(stop(&actions).unwrap().kind, StopKind::Internal);
 }

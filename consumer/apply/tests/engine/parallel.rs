@@ -10,10 +10,10 @@ use walbraid_apply::schedule::scheduler::WorkerId;
 use crate::lane::config;
 use crate::pool::{Done, Pool};
 
-const NOTHING: [&str; 0] = [];
+pub(crate) const NOTHING: [&str; 0] = [];
 
 #[track_caller]
-fn are(done: &Done, expected: &[&str]) {
+pub(crate) fn are(done: &Done, expected: &[&str]) {
     assert_eq!(done, expected);
 }
 
@@ -25,7 +25,7 @@ fn start_auto_pool(most: usize) -> Pool {
     Pool::with(config)
 }
 
-fn retried(pool: &Pool, cause: Cause) -> u64 {
+pub(crate) fn retried(pool: &Pool, cause: Cause) -> u64 {
     pool.lane.engine.status().retries[cause as usize]
 }
 
@@ -45,50 +45,47 @@ fn what_has_nothing_in_common_runs_side_by_side_and_commits_in_order() {
 }
 
 #[test]
-fn what_depends_runs_behind_on_the_same_connection() {
+fn a_unit_without_early_changes_follows_on_the_same_connection() {
     let mut pool = Pool::new(2);
     are(&pool.updates(&[1]), &["run 1 on 0"]);
-    are(&pool.updates(&[1, 2]), &["run 2 on 0"]);
+    are(&pool.updates(&[1, 1]), &["run 2 on 0"]);
     assert_eq!(pool.run(2).commit, Commit::InBurst, "it is in order");
     are(&pool.updates(&[3]), &["run 3 on 1"]);
     // It depends on both, and one of them holds its COMMIT.
-    are(&pool.updates(&[2, 3]), &NOTHING);
+    are(&pool.updates(&[1, 3]), &NOTHING);
     pool.commits(1);
     are(&pool.counted(3, false), &NOTHING);
     are(&pool.commits(2), &["commit 3", "run 4 on 1"]);
 }
 
-/// The five transactions of docs/development/apply.md, as far as they start at once.
+/// The four transactions of docs/development/apply.md, as far as they start at once.
 fn start_the_manuals_example() -> Pool {
-    let mut pool = Pool::new(3);
-    are(&pool.updates(&[1]), &["run 1 on 0"]);
+    let mut pool = Pool::new(4);
+    are(&pool.updates(&[1, 9]), &["run 1 on 0"]);
     are(&pool.updates(&[2]), &["run 2 on 1"]);
-    are(&pool.updates(&[1]), &["run 3 on 0"]);
-    are(&pool.updates(&[3]), &["run 4 on 2"]);
-    are(&pool.updates(&[2, 3]), &NOTHING);
+    are(&pool.updates(&[3, 9]), &["run 3 on 2 without 1"]);
+    are(&pool.updates(&[4, 9]), &["run 4 on 3 without 1"]);
     are(&pool.counted(2, false), &NOTHING);
-    are(&pool.counted(3, false), &NOTHING);
     pool
 }
 
 #[test]
 fn the_manuals_example_commits_as_its_table_says() {
     let mut pool = start_the_manuals_example();
-    are(&pool.counted(4, false), &NOTHING);
-    are(&pool.commits(1), &["commit 2"]);
-    are(&pool.commits(2), &["commit 3"]);
-    are(&pool.commits(3), &["commit 4", "run 5 on 2"]);
-    assert_eq!(pool.run(5).commit, Commit::InBurst);
+    are(&pool.commits(1), &["resume 3", "commit 2"]);
+    are(&pool.commits(2), &NOTHING);
+    are(&pool.counted(3, false), &["commit 3"]);
+    are(&pool.commits(3), &["resume 4"]);
+    are(&pool.counted(4, false), &["commit 4"]);
 }
 
 #[test]
 fn the_manuals_failure_is_final_only_in_order() {
     let mut pool = start_the_manuals_example();
-    are(&pool.fails(4, "23514"), &NOTHING);
-    are(&pool.commits(1), &["commit 2"]);
-    are(&pool.commits(2), &["commit 3", "run 4 on 0", "run 5 on 0"]);
-    are(&pool.commits(3), &NOTHING);
-    let done = pool.fails(4, "23514");
+    are(&pool.fails(3, "23514"), &NOTHING);
+    are(&pool.commits(1), &["commit 2", "run 3 on 1"]);
+    are(&pool.commits(2), &NOTHING);
+    let done = pool.fails(3, "23514");
     are(&done, &["the subscriber's tables may have changed"]);
 }
 
@@ -332,9 +329,8 @@ fn others_join_when_transactions_wait_in_the_server() {
     let worker = WorkerId(1);
     are(&pool.step(Event::Joined { worker }), &NOTHING);
     assert_eq!(pool.lane.engine.status().workers, 2);
-    // What was sent before is looked at as one.
-    are(&pool.commits(2), &["run 4 on 0"]);
-    are(&pool.commits(3), &["run 5 on 1", "run 6 on 0"]);
+    // Units 1 and 2 were formed without keys, so later ones cannot overtake them.
+    are(&pool.commits(2), &["run 4 on 1", "run 5 on 0"]);
 }
 
 /// These commit; how many sessions were asked for meanwhile.
@@ -407,14 +403,14 @@ fn workers_stay_as_long_as_their_summed_busy_time_needs_them() {
     // Each second, three transactions arrive together.
     for (busy_us, expected) in [(10_000, 1), (250_000, 2), (400_000, 3)] {
         let mut pool = start_auto_pool(3);
-        (1..=12).for_each(|row| drop(pool.updates(&[row])));
+        (1..=24).for_each(|row| drop(pool.updates(&[row])));
         works(&mut pool, 1..=1);
         for worker in [1, 2].map(WorkerId) {
             pool.step(Event::Joined { worker });
         }
-        works(&mut pool, 2..=12);
+        works(&mut pool, 2..=24);
         pool.busy_us = busy_us;
-        for first in (13..400).step_by(3) {
+        for first in (25..400).step_by(3) {
             pool.lane.now_ms += 1_000;
             (1..=3).for_each(|row| drop(pool.updates(&[row])));
             works(&mut pool, first..=first + 2);
@@ -510,7 +506,7 @@ fn a_large_transaction_that_waits_runs_beside_what_touches_other_tables() {
 }
 
 #[test]
-fn a_large_prepare_keeps_nobody_waiting_for_old_values_or_rows() {
+fn a_large_prepare_keeps_nobody_waiting_for_rows() {
     let mut pool = with_little_memory(3);
     are(&pool.large_prepare(20), &["run 1 on 0"]);
     are(&pool.updates(&[1]), &["run 2 on 1"]);

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use walbraid_apply::change::failure::Failure;
 use walbraid_apply::engine::Config;
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::protocol::action::Action;
+use walbraid_apply::protocol::action::{Action, Overlap};
 use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::pace::Workers;
@@ -29,12 +30,13 @@ pub(crate) struct Run {
 }
 
 /// What the engine did, in few words: `run 2 on 1`, `commit 2`, `call back 3`, `ask`.
+/// `run 2 on 1 without 0 3` names the late changes of a split unit.
 pub(crate) type Done = Vec<String>;
 
 pub(crate) struct Pool {
     pub(crate) lane: Lane,
     table: Arc<Table>,
-    target: Target,
+    pub(crate) target: Target,
     /// Another table, of the same columns.
     other: Target,
     runs: Vec<Run>,
@@ -56,6 +58,14 @@ impl Pool {
 
     pub(crate) fn with(config: Config) -> Self {
         Self::of(config, table(), relation())
+    }
+
+    /// A pool whose units may have several transactions.
+    pub(crate) fn in_groups(config: Config) -> Self {
+        Self {
+            lane: Lane::new(config.clone()),
+            ..Self::with(config)
+        }
     }
 
     pub(crate) fn of(mut config: Config, table: Arc<Table>, relation: Relation) -> Self {
@@ -157,7 +167,7 @@ impl Pool {
         done
     }
 
-    fn row(&self, id: i64) -> Bytes {
+    pub(crate) fn row(&self, id: i64) -> Bytes {
         let mut out = Vec::new();
         for column in &self.table.columns {
             row::write(column.carrier, Value::Int(id), &mut out).unwrap();
@@ -199,6 +209,7 @@ impl Pool {
             unit,
             tag: CommitTag::Commit,
             busy_us: self.busy_us,
+            late_us: 0,
         })
     }
 
@@ -206,11 +217,15 @@ impl Pool {
         let Run {
             worker, run, unit, ..
         } = self.run(xid);
+        let mut failure = refusal(sqlstate);
+        if let Failure::Server { relation, .. } = &mut failure {
+            *relation = Some(self.target.as_ref().unwrap().relation().sql());
+        }
         self.step(Event::Failed {
             worker: WorkerId(worker),
             run,
             unit,
-            failure: Box::new(refusal(sqlstate)),
+            failure: Box::new(failure),
         })
     }
 
@@ -232,6 +247,7 @@ impl Pool {
                     run,
                     unit,
                     commit,
+                    overlap,
                     ..
                 } => {
                     let xid = unit.transactions[0].xid;
@@ -242,7 +258,13 @@ impl Pool {
                         xid,
                         commit: *commit,
                     });
-                    done.push(format!("run {xid} on {}", worker.0));
+                    let mut words = vec![format!("run {xid} on {}", worker.0)];
+                    if let Overlap::Split(late) = overlap {
+                        let numbers = (0..unit.change_count()).filter(|one| late.contains(*one));
+                        words.push("without".to_owned());
+                        words.extend(numbers.map(|number| number.to_string()));
+                    }
+                    done.push(words.join(" "));
                 }
                 Action::Commit { unit, .. } => done.push(format!("commit {}", self.xid(*unit))),
                 Action::Abandon { unit, .. } => {
@@ -250,10 +272,7 @@ impl Pool {
                     self.called_back = Some(self.run(xid));
                     done.push(format!("call back {xid}"));
                 }
-                Action::ReadOldValues { keys, .. } => {
-                    let keys: Vec<String> = keys.iter().map(|texts| texts.join(" ")).collect();
-                    done.push(format!("read {}", keys.join(", ")));
-                }
+                Action::Resume { unit, .. } => done.push(format!("resume {}", self.xid(*unit))),
                 Action::WakeAt { at_ms } => self.alarm = Some(*at_ms),
                 Action::AskBlocked => done.push("ask".to_owned()),
                 Action::Connect => done.push("connect".to_owned()),

@@ -79,9 +79,8 @@ fn a_distant_subscriber_has_more_work_on_its_way() {
     assert!(count_queued(true) >= 2 * count_queued(false));
 }
 
-/// Applies 12,000 INSERTs on one worker. Returns when a second worker is requested, and the largest
-/// unit until then.
-fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<u64>, usize) {
+/// Applies 12,000 INSERTs on one worker. Returns when a second worker is requested.
+fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> Option<u64> {
     let mut config = Config {
         workers: Workers::Auto { most: 8 },
         ..Config::sample()
@@ -89,7 +88,7 @@ fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<
     // A full unit of the largest rows must fit.
     config.group.bytes_max = 4 << 20;
     let lane = fill_backlog(config, row_bytes, table_count);
-    commit_backlog(lane, |unit| change_us * unit.transactions.len() as u64)
+    commit_backlog(lane, |unit| change_us * unit.transactions.len() as u64).0
 }
 
 /// A lane with 12,000 transactions, each of which inserts one row into the next table.
@@ -129,6 +128,7 @@ fn commit_backlog(mut lane: Lane, find_busy_us: impl Fn(&Unit) -> u64) -> (Optio
             unit: unit.id,
             tag: CommitTag::Commit,
             busy_us,
+            late_us: 0,
         });
         if actions.iter().any(|one| matches!(one, Action::Connect)) {
             return (Some(lane.now_ms), largest);
@@ -138,18 +138,19 @@ fn commit_backlog(mut lane: Lane, find_busy_us: impl Fn(&Unit) -> u64) -> (Optio
 }
 
 #[test]
-fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
-    for (row_bytes, table_count, change_us, second, has_full_units) in [
-        (50, 1, 1_000, Some(0), false),
-        (12_000, 1, 10_000, Some(0), false),
-        (12_000, 1, 1_000, Some(5), true),
-        (1_500, 1, 200, None, true),
-        (50, 600, 200, None, true),
+fn any_backlog_starts_a_trial_but_one_of_many_tables_must_last_longer() {
+    for (row_bytes, table_count, change_us, second) in [
+        (50, 1, 1_000, Some(0)),
+        (12_000, 1, 1_000, Some(0)),
+        (50, 1, 200, Some(0)),
+        (50, 1, 50, None),
+        (50, 600, 200, None),
+        (50, 600, 1_000, Some(1)),
     ] {
-        let (requested_ms, largest) = drain_backlog(row_bytes, table_count, change_us);
+        let requested_ms = drain_backlog(row_bytes, table_count, change_us);
         assert_eq!(
-            (requested_ms.map(|ms| ms / 1_000), largest == 256),
-            (second, has_full_units),
+            requested_ms.map(|ms| ms / 1_000),
+            second,
             "{row_bytes} bytes, {table_count} tables, {change_us} µs"
         );
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use walbraid_apply::dependency::footprint::{self, Scope, SpaceId};
-use walbraid_apply::keyplan::old::NoOldValues;
 use walbraid_apply::mapping::{MappingError, Target};
 use walbraid_apply::table::keys::{Call, Firing};
 use walbraid_apply::table::relation::{IdentityColumn, RelationKind};
@@ -11,7 +10,8 @@ use walbraid_schemas::Change;
 use walbraid_schemas::row::Value::{Int, NotSent, Null, Text};
 
 use crate::tables::{
-    Of, Sketch, blind, delete, insert, reasons, root, table, traced, transaction, truncate, update,
+    Of, Sketch, check_wait, delete, insert, reasons, root, table, traced, transaction, truncate,
+    update,
 };
 
 const PARENT: u32 = 1;
@@ -36,51 +36,51 @@ fn parent_and_child() {
     let child = |id, p| insert(&children, &[Int(id), Int(p)]);
     let orphan = delete(&children, &[Int(1), NotSent]);
     let childless = |id| delete(&parents, &[Int(id), NotSent]);
-    blind(
+    check_wait(
         "the child comes after its parent",
         &[parent(1), child(1, 1)],
         true,
     );
-    blind("and not after another", &[parent(2), child(1, 1)], false);
-    blind("children of one parent", &[child(1, 1), child(2, 1)], false);
-    blind(
+    check_wait("and not after another", &[parent(2), child(1, 1)], false);
+    check_wait("children of one parent", &[child(1, 1), child(2, 1)], false);
+    check_wait(
         "the parent goes after its child came",
         &[child(1, 1), childless(1)],
         true,
     );
-    blind("another parent goes", &[child(1, 1), childless(2)], false);
-    blind(
+    check_wait("another parent goes", &[child(1, 1), childless(2)], false);
+    check_wait(
         "the parent goes after its child went",
         &[orphan.clone(), childless(1)],
         true,
     );
-    blind(
+    check_wait(
         "a child goes after some parent went",
         &[childless(1), orphan],
         false,
     );
     let renamed = update(&parents, &[], &[Int(1), Int(7)]);
-    blind(
+    check_wait(
         "a parent keeps its key",
         &[renamed.clone(), child(1, 1)],
         false,
     );
-    blind("and again", &[child(1, 1), renamed], false);
+    check_wait("and again", &[child(1, 1), renamed], false);
     let moved = update(&parents, &[Int(1), NotSent], &[Int(5), Int(0)]);
-    blind(
+    check_wait(
         "a parent moves to the key",
         &[moved.clone(), child(1, 5)],
         true,
     );
-    blind("a parent moves away", &[child(1, 1), moved], true);
+    check_wait("a parent moves away", &[child(1, 1), moved], true);
     let none = insert(&children, &[Int(1), Null]);
-    blind("no parent at all", &[none, childless(1)], false);
-    blind(
+    check_wait("no parent at all", &[none, childless(1)], false);
+    check_wait(
         "the parents' table is emptied",
         &[child(1, 1), truncate(&parents)],
         true,
     );
-    blind(
+    check_wait(
         "and a child comes",
         &[truncate(&parents), child(1, 1)],
         true,
@@ -94,7 +94,7 @@ fn foreign_keys_that_are_not_checked_do_not_matter() {
         insert(&parents.map(), &[Int(1), Int(0)]),
         insert(&children().map(), &[Int(1), Int(1)]),
     ];
-    blind("orphans are accepted", &changes, false);
+    check_wait("orphans are accepted", &changes, false);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn foreign_keys_that_act() {
     let gone = delete(&parents, &[Int(1), NotSent]);
     assert_eq!(reasons(&gone), ["foreign_key_action"]);
     let changes = [gone, update(&children, &[], &[Int(9), Int(4)])];
-    blind("a cascade may change any child", &changes, true);
+    check_wait("a cascade may change any child", &changes, true);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn foreign_keys_that_cannot_be_compared() {
     let children = children.references("p", PARENT, PARENT_KEY).map();
     let child = insert(&children, &[Int(1), Text("1")]);
     assert_eq!(reasons(&child), ["foreign_key"]);
-    blind(
+    check_wait(
         "any parent",
         &[insert(&parents, &[Int(2), Int(0)]), child],
         true,
@@ -125,10 +125,10 @@ fn foreign_keys_that_cannot_be_compared() {
 fn truncate_writes_the_tables_that_reference() {
     let (parents, children) = (parents(&[]), children().map());
     let row = |t: &Target| insert(t, &[Int(1), Int(1)]);
-    blind("itself", &[row(&parents), truncate(&parents)], true);
-    blind("a child", &[row(&children), truncate(&parents)], true);
-    blind("and behind it", &[truncate(&parents), row(&children)], true);
-    blind("not a parent", &[row(&parents), truncate(&children)], false);
+    check_wait("itself", &[row(&parents), truncate(&parents)], true);
+    check_wait("a child", &[row(&children), truncate(&parents)], true);
+    check_wait("and behind it", &[truncate(&parents), row(&children)], true);
+    check_wait("not a parent", &[row(&parents), truncate(&children)], false);
 }
 
 #[test]
@@ -143,19 +143,19 @@ fn partitions_are_their_root() {
         .map();
     let by_root = |id, u| insert(&whole, &[Int(id), Int(u)]);
     let by_part = |id, u| delete(&part, &[Int(u), Int(id)]);
-    blind("the same row", &[by_root(1, 5), by_part(1, 6)], true);
-    blind(
+    check_wait("the same row", &[by_root(1, 5), by_part(1, 6)], true);
+    check_wait(
         "the same value of a partition's own index",
         &[by_root(1, 5), by_part(2, 5)],
         true,
     );
-    blind("another row", &[by_root(1, 5), by_part(2, 6)], false);
-    blind(
+    check_wait("another row", &[by_root(1, 5), by_part(2, 6)], false);
+    check_wait(
         "emptied by its root",
         &[truncate(&whole), by_part(1, 5)],
         true,
     );
-    blind(
+    check_wait(
         "emptied by a partition",
         &[truncate(&part), by_root(1, 5)],
         true,
@@ -168,8 +168,8 @@ fn a_whole_row_is_the_same_in_any_order_of_columns() {
     let part = table(5, "t_1", &["b:int4", "a:int4"]).full();
     let part = part.keys(|keys| keys.root = Some(root(1))).map();
     let row = |t: &Target, one, other| delete(t, &[Int(one), Int(other)]);
-    blind("the same row", &[row(&whole, 1, 2), row(&part, 2, 1)], true);
-    blind("another row", &[row(&whole, 1, 2), row(&part, 1, 2)], false);
+    check_wait("the same row", &[row(&whole, 1, 2), row(&part, 2, 1)], true);
+    check_wait("another row", &[row(&whole, 1, 2), row(&part, 1, 2)], false);
 }
 
 #[test]
@@ -184,12 +184,12 @@ fn partitions_may_have_indexes_of_their_own() {
     };
     let (one, two) = (part(5, 15), part(6, 16));
     let row = |t: &Target, id| insert(t, &[Int(id), Int(0)]);
-    blind(
+    check_wait(
         "partitions by turns",
         &[row(&one, 1), row(&two, 2), row(&one, 3), row(&two, 4)],
         false,
     );
-    blind("the same row", &[row(&one, 1), row(&two, 1)], true);
+    check_wait("the same row", &[row(&one, 1), row(&two, 1)], true);
 }
 
 /// The topmost table has no key, so each is published under its own name.
@@ -207,12 +207,12 @@ fn partitions_may_have_primary_keys_of_their_own() {
     };
     let (one, two) = (part(5, 15), part(6, 16));
     let row = |t: &Target, id| insert(t, &[Int(id), Int(id)]);
-    blind(
+    check_wait(
         "partitions by turns",
         &[row(&one, 1), row(&two, 2), row(&one, 3), row(&two, 4)],
         false,
     );
-    blind(
+    check_wait(
         "the same row",
         &[row(&one, 1), row(&two, 2), row(&one, 1)],
         true,
@@ -220,7 +220,7 @@ fn partitions_may_have_primary_keys_of_their_own() {
     let whole = table(1, "t", &["id:int4", "u:int4"]).unique(15, &["id"]);
     let whole = whole.unique(25, &["u"]).full().map();
     let by_root = delete(&whole, &[Int(7), Int(7)]);
-    blind("found otherwise", &[row(&one, 1), by_root], true);
+    check_wait("found otherwise", &[row(&one, 1), by_root], true);
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn the_first_change_of_what_became_a_partition_runs_alone() {
         let change = insert(&table.map(), &[Int(1)]);
         transaction(&[change])
     });
-    let touched = traced(&steps, &mut NoOldValues);
+    let touched = traced(&steps);
     let alone = touched.iter().map(|touched| touched.scope != Scope::Keys);
     assert_eq!(alone.collect::<Vec<_>>(), [false, true, false, true]);
 }
@@ -288,9 +288,9 @@ fn rows_that_the_subscriber_numbers_itself_are_inserted_in_order() {
     };
     let (own, published) = (numbered(1), numbered(0));
     let row = |target: &Target| insert(target, &[Int(1)]);
-    blind("its numbers are read", &[row(&own), row(&own)], true);
+    check_wait("its numbers are read", &[row(&own), row(&own)], true);
     let rows = [row(&published), row(&published)];
-    blind("each row brings its number", &rows, false);
+    check_wait("each row brings its number", &rows, false);
     assert_eq!(reasons(&row(&own)), ["numbered"]);
 }
 
@@ -353,13 +353,13 @@ fn another_shape_waits_for_the_one_before() {
     let first = update(&by_id, &[], &[Int(1), Int(5)]);
     let second = delete(&by_u, &[NotSent, Int(7)]);
     let third = delete(&by_u, &[NotSent, Int(8)]);
-    blind(
+    check_wait(
         "it could be any row",
         &[first.clone(), second.clone()],
         true,
     );
     let steps = [first, second, third].map(|change| transaction(&[change]));
-    let touched = traced(&steps, &mut NoOldValues);
+    let touched = traced(&steps);
     assert!(touched[1].reasons.contains(&"shape_changed"));
     assert!(!touched[2].reasons.contains(&"shape_changed"));
 }
@@ -388,7 +388,7 @@ fn keys_have_names() {
     assert_eq!(name(21).as_deref(), Some("public.children (index_21)"));
     assert_eq!(name(PARENT_KEY).as_deref(), Some("public.t1 (index_11)"));
     assert_eq!(name(4), None);
-    let touched = traced(std::slice::from_ref(&transaction), &mut NoOldValues);
+    let touched = traced(std::slice::from_ref(&transaction));
     assert_eq!(touched[0].scope, Scope::Keys);
     for touch in &touched[0].touches {
         assert!(footprint::space_name(touch.space, &transaction).is_some());

@@ -1,11 +1,9 @@
 //! Tables, changes and who waits for whom, in few words.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_apply::dependency::footprint::{self, Access, Footprint, Scope, SpaceId, Touch};
-use walbraid_apply::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::table::keys::{
     ForeignKey, KeyColumn, KeyIndex, KeySource, KeyType, Keys, Reference, Root, TypeForm,
@@ -319,38 +317,13 @@ impl Touched {
     }
 }
 
-/// Knows of a row what it was told of it, or nothing.
-#[derive(Debug, Default)]
-pub(crate) struct Memory(HashMap<(SpaceId, u64), Option<Vec<Option<u64>>>>);
-
-impl OldValues for Memory {
-    fn old(&mut self, space: SpaceId, row_key: u64) -> Old<'_> {
-        match self.0.get(&(space, row_key)) {
-            None => Old::Unknown,
-            Some(None) => Old::Gone,
-            Some(Some(hashes)) => Old::Hashes(hashes),
-        }
-    }
-
-    fn write(&mut self, space: SpaceId, row_key: u64, new: NewRow<'_>) {
-        match new {
-            NewRow::Unknown => self.0.remove(&(space, row_key)),
-            NewRow::Gone => self.0.insert((space, row_key), None),
-            NewRow::Hashes(hashes) => self.0.insert((space, row_key), Some(hashes.to_vec())),
-        };
-    }
-
-    fn forget(&mut self) {
-        self.0.clear();
-    }
-}
-
-/// What each of the transactions touches, in their order.
-pub(crate) fn traced(transactions: &[Transaction], old: &mut dyn OldValues) -> Vec<Touched> {
+/// What each of the transactions touches, in their order, while rows trade unique values.
+pub(crate) fn traced(transactions: &[Transaction]) -> Vec<Touched> {
     let mut footprint = Footprint::default();
+    (1..10).for_each(|oid| footprint.traded.start_waiting(SpaceId(oid)));
     let mut trace = |transaction: &Transaction| {
         footprint.clear();
-        footprint::add(transaction, old, &mut footprint);
+        footprint::add(transaction, &mut footprint);
         touched(&footprint)
     };
     transactions.iter().map(&mut trace).collect()
@@ -385,12 +358,12 @@ fn touched(footprint: &Footprint) -> Touched {
 /// Checks whether the last of the changes, each a transaction, waits for the first. Who waits for
 /// a key waits for the whole table too.
 #[track_caller]
-pub(crate) fn check(what: &str, old: &mut dyn OldValues, changes: &[Of], waits: bool) {
+pub(crate) fn check_wait(what: &str, changes: &[Of], waits: bool) {
     let transactions: Vec<Transaction> = changes
         .iter()
         .map(|change| transaction(std::slice::from_ref(change)))
         .collect();
-    let touched = traced(&transactions, old);
+    let touched = traced(&transactions);
     let (first, last) = (&touched[0], touched.last().unwrap());
     assert_eq!(last.waits_for(first), waits, "{what}: {first:?} {last:?}");
     if waits {
@@ -406,14 +379,8 @@ pub(crate) fn check(what: &str, old: &mut dyn OldValues, changes: &[Of], waits: 
     }
 }
 
-/// The same where old values are not known.
-#[track_caller]
-pub(crate) fn blind(what: &str, changes: &[Of], waits: bool) {
-    check(what, &mut NoOldValues, changes, waits);
-}
-
 /// Why the change is serial.
 pub(crate) fn reasons(change: &Of) -> Vec<&'static str> {
     let transaction = transaction(std::slice::from_ref(change));
-    traced(&[transaction], &mut NoOldValues).remove(0).reasons
+    traced(&[transaction]).remove(0).reasons
 }

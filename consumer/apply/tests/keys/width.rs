@@ -3,7 +3,7 @@
 use walbraid_apply::dependency::footprint::Access;
 use walbraid_schemas::row::Value::{Int, NotSent};
 
-use crate::tables::{Memory, Of, delete, insert, table, traced, transaction, update};
+use crate::tables::{Of, delete, insert, table, traced, transaction, update};
 
 fn next(state: &mut u64) -> u64 {
     *state = state
@@ -31,7 +31,7 @@ fn eight_bits_lose_no_edge() {
     let transactions: Vec<_> = (0..120)
         .map(|_| transaction(&[change(), change(), change()]))
         .collect();
-    let touched = traced(&transactions, &mut Memory::default());
+    let touched = traced(&transactions);
     let (mut edges, mut narrow_edges) = (0, 0);
     for (place, later) in touched.iter().enumerate() {
         for earlier in &touched[..place] {
@@ -60,7 +60,7 @@ fn a_key_twice_in_one_transaction() {
         delete(&t, &[row[0], NotSent]),
         insert(&t, &row),
     ];
-    let touched = traced(&[transaction(&steps)], &mut Memory::default());
+    let touched = traced(&[transaction(&steps)]);
     let writes = touched[0]
         .touches
         .iter()
@@ -73,5 +73,5 @@ fn a_key_twice_in_one_transaction() {
         .touches
         .iter()
         .filter(|touch| touch.access == Access::Read);
-    assert_eq!(reads.count(), 1, "the table's key is read once");
+    assert_eq!(reads.count(), steps.len(), "each change reads its table");
 }

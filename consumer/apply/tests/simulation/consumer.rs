@@ -79,7 +79,6 @@ impl Consumer {
             stream: "shop".to_owned(),
             workers: Workers::Fixed(profile.workers),
             conflict_keys_max: 1_000,
-            resolver: true,
             on_missing,
             group: GroupLimits {
                 transactions_max: 1 + random.below(6),
@@ -301,6 +300,7 @@ impl Consumer {
         match action {
             Action::Run { worker, .. }
             | Action::Extend { worker, .. }
+            | Action::Resume { worker, .. }
             | Action::Commit { worker, .. }
             | Action::Abandon { worker, .. } => self.workers[worker.0].order(action),
             Action::CommitOffset { offset } => {
@@ -327,7 +327,6 @@ impl Consumer {
             Action::Connect => panic!("all sessions are open"),
             Action::Disconnect { .. } => panic!("their number is fixed"),
             Action::ReadPrepared(wanted) => self.questions.ask(wanted),
-            Action::ReadOldValues { .. } => panic!("one worker needs no old values"),
             Action::TakeOver { reason } => self.take_over(reason),
             Action::Remerge => unreachable!("this simulation merges no lanes"),
             Action::Stop(stop) => self.stopped = Some(*stop),
@@ -450,6 +449,7 @@ pub fn name(action: &Action) -> &'static str {
         Action::Run { unit, .. } if unit.transactions.len() > 1 => "a unit of several transactions",
         Action::Run { .. } => "a unit of one transaction",
         Action::Extend { .. } => "an extension",
+        Action::Resume { .. } => "late changes",
         Action::Commit { .. } => "a held commit",
         Action::Abandon { .. } => "an open unit called back",
         Action::CommitOffset { .. } => "an offset",
@@ -460,7 +460,6 @@ pub fn name(action: &Action) -> &'static str {
         Action::AskBlocked => "a question",
         Action::Connect => "another session",
         Action::Disconnect { .. } => "a session less",
-        Action::ReadOldValues { .. } => "old values",
         Action::ReadPrepared(_) => "a prepared transaction from the store",
         Action::TakeOver { reason } => reason.reason(),
         Action::Report(Report::NothingPrepared { .. }) => "an end without a PREPARE",

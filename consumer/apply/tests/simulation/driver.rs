@@ -59,6 +59,7 @@ impl Driver {
                 run,
                 unit,
                 commit,
+                overlap,
                 singly,
                 examine_until,
                 ..
@@ -68,6 +69,7 @@ impl Driver {
                     run,
                     unit,
                     commit,
+                    overlap,
                     singly,
                     examine_until,
                 }
@@ -86,6 +88,7 @@ impl Driver {
                     extension,
                 }
             }
+            Action::Resume { run, .. } => Order::Resume { run },
             Action::Commit { run, .. } => Order::Commit { run },
             Action::Abandon { run, unit, .. } => Order::Abandon { run, unit },
             other => panic!("not an order: {other:?}"),

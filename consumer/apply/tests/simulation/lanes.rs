@@ -141,7 +141,7 @@ fn every_transaction_is_applied_once_and_after_its_dependencies() {
             "a commit out of publisher order",
             "a unique value that is not released yet",
             "a spurious missing row",
-            "a read of old values",
+            "late changes",
             "a read of the store",
             "a large transaction must be reread from the topic",
             "row",

@@ -5,8 +5,8 @@
 //! for whom and who sees what. After each commit, what is visible is compared with what one session
 //! would have made of as many transactions, and the progress names just those. No stop may be said
 //! but for a row that was made to fail, and then by name, with exactly what stands before it
-//! committed. Nothing may stand still. With a true catalogue and no row made to fail, no attempt
-//! may go wrong but by itself: what runs side by side does not meet.
+//! committed. Nothing may stand still. With a true catalogue and no row made to fail, an attempt
+//! may fail because of another only if it takes a unique value whose release was not published.
 //!
 //! In one run of a hundred, and in all runs of a profile of its own, the catalogue lies, so that
 //! the analyzer says `NO_CONFLICT` where there is one. The retry must save the result. If it
@@ -18,7 +18,6 @@ pub mod decode;
 mod heap;
 pub mod history;
 mod oracle;
-mod reads;
 mod run;
 pub mod schema;
 mod server;
@@ -98,7 +97,8 @@ fn simulation_of_parallel_apply_without_misfortune() {
             "a held commit",
             "a session joined",
             "a session less",
-            "old values",
+            "late changes",
+            "a unique value taken too early",
         ]);
     }
 }
@@ -113,6 +113,7 @@ fn simulation_of_parallel_apply_with_crashes_and_errors() {
     if let Some(sum) = run("crashes and errors", profile, 2_500) {
         sum.expect(&[
             "two target transactions at once",
+            "late changes",
             "an open unit",
             "a question",
             "a session joined",
@@ -131,7 +132,13 @@ fn simulation_of_parallel_apply_with_rows_that_are_refused_or_missing() {
         lies: false,
     };
     if let Some(sum) = run("refused or missing", profile, 1_000) {
-        sum.expect(&["row-refused", "conflict", "not_head"]);
+        sum.expect(&[
+            "late changes",
+            "row-refused",
+            "conflict",
+            "not_head",
+            "not_found",
+        ]);
     }
 }
 

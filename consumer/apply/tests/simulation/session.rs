@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use walbraid_apply::change::failure::ServerFailure;
 use walbraid_apply::transaction::store_call::StoreCall;
-use walbraid_apply::transaction::unit::{Ending, Unit};
+use walbraid_apply::transaction::unit::{Ending, Unit, UnitId};
 use walbraid_apply::worker::{Reply, ServerError};
 
 use crate::random::Random;
@@ -55,6 +55,11 @@ pub struct Session {
 }
 
 impl Session {
+    /// The unit whose transaction is open.
+    pub fn unit(&self) -> Option<UnitId> {
+        self.block.as_ref().map(|block| block.unit.id)
+    }
+
     /// Executes messages until a change or a COMMIT has taken a step.
     pub fn step(&mut self, database: &mut impl Database, random: &mut Random) {
         if self.is_skipping {

@@ -198,7 +198,7 @@ impl<'a> EpochReporter<'a> {
         self.explained_at = Instant::now();
         reported.dependence.count(engine.tally());
         reported.dependence.count_lanes(engine);
-        let explained = Statistics::of(engine, &self.workers, self.lane.config.apply.resolver);
+        let explained = Statistics::of(engine, &self.workers);
         self.flusher.explained.send_if_modified(|told| {
             let is_news = *told != explained;
             *told = explained;
@@ -236,9 +236,6 @@ impl<'a> EpochReporter<'a> {
             metrics.retried_times(cause.name(), now.saturating_sub(*before));
             *before = *now;
         }
-        let unknown = status.old_values.unknown;
-        let before = std::mem::replace(&mut reported.unknown_old_values, unknown);
-        metrics.old_values_unknown.inc_by(unknown - before);
         let waiting = status
             .waiting
             .as_ref()

@@ -220,7 +220,6 @@ fn resume_engine(
         .transactions_before
         .get_or_insert(taken.transactions_applied);
     lane.set_running(lane.held.stopped_for().is_none());
-    reported.unknown_old_values = engine.status().old_values.unknown;
     engine
 }
 

@@ -211,7 +211,6 @@ fn engine_config(config: &ConsumerConfig, keeps_times: bool) -> engine::Config {
     let mut config = config.clone();
     config.apply.workers = Workers::Fixed(1);
     config.apply.memory_bytes = config.apply.memory_bytes.min(MEMORY_BYTES);
-    config.apply.resolver = false;
     config.apply.run_idle_timeout_ms = u64::MAX;
     config.apply.group_transactions_max = if keeps_times {
         1

@@ -38,12 +38,28 @@ pub struct Explained {
     pub units: u64,
     /// Transactions, by what was found of them.
     pub transactions: Transactions,
+    /// How much of the work of several workers had to wait. Earlier releases did not store it.
+    #[serde(default)]
+    pub late: LateWork,
     /// The tables that were changed, the busiest first.
     pub tables: Vec<TableExplained>,
     /// Transactions that were serial because of no table of the subscriber.
     pub serial: Vec<Serial>,
     /// Target transactions that were rolled back and ran again, by cause.
     pub reruns: BTreeMap<String, u64>,
+}
+
+/// The part of a lane's work that waited for earlier units.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub struct LateWork {
+    /// The changes of analyzed transactions.
+    pub changes: u64,
+    /// Those that depended on a change of an uncommitted unit.
+    pub late_changes: u64,
+    /// How long connections were busy while several of them got units, in microseconds.
+    pub parallel_us: u64,
+    /// The part of that time that could not overlap with earlier units.
+    pub serial_us: u64,
 }
 
 /// Transactions of a lane.
@@ -107,6 +123,9 @@ pub struct Wait {
     pub key: String,
     /// How many they are.
     pub transactions: u64,
+    /// The number of their changes that were late because of the key.
+    #[serde(default)]
+    pub changes: u64,
 }
 
 /// Transactions that were serial.
@@ -123,10 +142,10 @@ pub struct Serial {
 }
 
 impl Explained {
-    /// What the engine has counted; `resolver` as it is configured.
-    pub fn of(engine: &Engine, resolver: bool) -> Self {
+    /// What the engine has counted.
+    pub fn of(engine: &Engine) -> Self {
         let (status, tally) = (engine.status(), engine.tally());
-        let (tables, serial) = tables(tally, resolver);
+        let (tables, serial) = tables(tally);
         let causes = Rerun::ALL.iter().zip(status.retries);
         Self {
             workers: status.workers,
@@ -134,6 +153,12 @@ impl Explained {
             busy_us: tally.busy_us,
             units: tally.units,
             transactions: transactions(tally),
+            late: LateWork {
+                changes: tally.changes,
+                late_changes: tally.late_changes,
+                parallel_us: tally.parallel_us,
+                serial_us: tally.serial_us,
+            },
             tables,
             serial,
             reruns: causes
@@ -158,7 +183,7 @@ fn transactions(tally: &Tally) -> Transactions {
 }
 
 /// What is known of each table, and what is because of none.
-fn tables(tally: &Tally, resolver: bool) -> (Vec<TableExplained>, Vec<Serial>) {
+fn tables(tally: &Tally) -> (Vec<TableExplained>, Vec<Serial>) {
     let mut tables: HashMap<SpaceId, TableExplained> = HashMap::new();
     for (space, table) in tally.tables() {
         let by = |dependence| table.transactions[dependence as usize];
@@ -175,6 +200,7 @@ fn tables(tally: &Tally, resolver: bool) -> (Vec<TableExplained>, Vec<Serial>) {
         let wait = Wait {
             key: tally.key.name.to_string(),
             transactions: tally.transactions,
+            changes: tally.changes,
         };
         of(&mut tables, &tally.key).waits.push(wait);
     }
@@ -184,7 +210,7 @@ fn tables(tally: &Tally, resolver: bool) -> (Vec<TableExplained>, Vec<Serial>) {
         let serial = Serial {
             key: name.unwrap_or_default(),
             reason: reason.name().to_owned(),
-            remedy: reason.remedy(resolver),
+            remedy: reason.remedy(),
             transactions: tally.transactions,
         };
         match &tally.of {
@@ -194,7 +220,7 @@ fn tables(tally: &Tally, resolver: bool) -> (Vec<TableExplained>, Vec<Serial>) {
     }
     let mut tables: Vec<TableExplained> = tables.into_values().collect();
     for table in &mut tables {
-        busiest_first(&mut table.waits, |wait| (wait.transactions, &wait.key));
+        busiest_first(&mut table.waits, |wait| (wait.changes, &wait.key));
         busiest_first(&mut table.serial, |one| (one.transactions, &one.key));
     }
     busiest_first(&mut tables, |table| (table.transactions, &table.table));

@@ -44,6 +44,12 @@ pub struct Unit {
     pub tables: Vec<String>,
     /// How many changes it has.
     pub changes: usize,
+    /// How many of them depended on an uncommitted unit.
+    #[serde(default)]
+    pub late_changes: usize,
+    /// The keys because of which changes were late, the most frequent first.
+    #[serde(default)]
+    pub late_keys: Vec<LateKey>,
     /// What was found of it; `IN_ORDER` where one connection keeps the order.
     pub dependence: String,
     /// What it depends on.
@@ -76,6 +82,15 @@ pub struct Edge {
     pub key: Option<String>,
 }
 
+/// The changes of a unit that were late because of one key.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct LateKey {
+    /// `schema.table (index)`, or `schema.table`.
+    pub key: String,
+    /// The number of changes.
+    pub changes: usize,
+}
+
 /// An attempt to apply a unit.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Attempt {
@@ -83,6 +98,10 @@ pub struct Attempt {
     pub worker: usize,
     /// When it was sent.
     pub sent_ms: u64,
+    /// How long its early changes took, if it was split and has committed.
+    pub early_ms: Option<u64>,
+    /// When its late changes were ordered, if it was split.
+    pub resumed_ms: Option<u64>,
     /// When its statements were through, if that was waited for.
     pub counted_ms: Option<u64>,
     /// When its COMMIT was sent, if not with the statements.
@@ -126,6 +145,11 @@ impl Unit {
         let edges = recorded.edges.iter();
         let attempts = recorded.attempts.iter();
         let dependence = recorded.dependence.map(|dependence| dependence.name());
+        let mut late_keys = Vec::from_iter(recorded.late_keys.iter().map(|late| LateKey {
+            key: late.key.to_string(),
+            changes: late.changes,
+        }));
+        late_keys.sort_by_key(|late| std::cmp::Reverse(late.changes));
         Self {
             unit: number,
             transactions: transactions
@@ -133,6 +157,8 @@ impl Unit {
                 .collect(),
             tables: tables.map(|name| name.to_string()).collect(),
             changes: recorded.changes,
+            late_changes: recorded.late_changes,
+            late_keys,
             dependence: dependence.unwrap_or("IN_ORDER").to_owned(),
             edges: edges
                 .map(|edge| Edge {
@@ -163,6 +189,8 @@ impl Attempt {
         Self {
             worker: recorded.worker.0,
             sent_ms: since(recorded.sent_ms),
+            early_ms: recorded.early_ms,
+            resumed_ms: recorded.resumed_ms.map(since),
             counted_ms: recorded.counted_ms.map(since),
             turn_ms: recorded.turn_ms.map(since),
             ended_ms: recorded.ended_ms.map(since),

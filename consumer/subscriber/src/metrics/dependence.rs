@@ -59,6 +59,10 @@ metric_set! {
             "Transactions applied serially, by table and reason";
         busy: Family<LaneLabels, Counter> => "busy_microseconds",
             "Time that workers spent on committed transactions";
+        serial_time: Family<LaneLabels, Counter> => "serial_microseconds",
+            "Time of several workers that could not overlap with earlier transactions";
+        late: Family<LaneLabels, Counter> => "late_changes",
+            "Changes that depended on an earlier, uncommitted change";
         cross_lane: CrossLaneFamilies;
         tables: TableSeries;
     }
@@ -78,6 +82,8 @@ struct ReportedTally {
     waits: HashMap<SpaceId, u64>,
     serial: HashMap<(SpaceId, SerialReason), u64>,
     busy_us: u64,
+    serial_us: u64,
+    late_changes: u64,
     cross_lane: BTreeMap<WaitReason, WaitCount>,
 }
 
@@ -151,9 +157,14 @@ impl DependenceMetrics {
                 }
             });
         }
-        let busy = families.busy.get_or_create(&self.labels);
-        busy.inc_by(tally.busy_us - told.busy_us);
-        told.busy_us = tally.busy_us;
+        for (family, now, before) in [
+            (&families.busy, tally.busy_us, &mut told.busy_us),
+            (&families.serial_time, tally.serial_us, &mut told.serial_us),
+            (&families.late, tally.late_changes, &mut told.late_changes),
+        ] {
+            let new = now - std::mem::replace(before, now);
+            family.get_or_create(&self.labels).inc_by(new);
+        }
     }
 }
 

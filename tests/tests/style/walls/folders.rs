@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "consumer/apply/src",
         "text resolution < table < sql keyplan < mapping < transaction \
-         < change dependency schedule < protocol < old_values worker < engine",
+         < change dependency schedule < protocol < worker < engine",
     ),
     ("consumer/reader/src", "error < log"),
     (

@@ -4,10 +4,10 @@
 //!    known, **writes** that key instead, and so conflicts with all other changes to the table.
 //! 2. Each change **writes** its row's old and new key, so changes to one row keep their order.
 //! 3. In each other unique index, a change **writes** the value that it removes and the value that
-//!    it adds. If the removed value is unknown, the change **frees** the index. A change that adds
-//!    a value also **takes** from the index, and so waits for all earlier frees. Takes need not
-//!    wait for takes, nor frees for frees: two rows never hold the same value, so a new value was
-//!    either unused or removed by an earlier change.
+//!    it adds. If the removed value is unknown, the change **frees** the index. While the table's
+//!    rows trade values (`traded_values`), a change that adds one also **takes** from the index,
+//!    and so waits for all earlier frees. Takes need not wait for takes, nor frees for frees: two
+//!    rows never hold the same value, so a new value was either unused or removed earlier.
 //! 4. An UPDATE that changes no column of such an index touches no key of that index.
 //! 5. If the subscriber checks a foreign key, a child **reads** the referenced value and the parent
 //!    table. The parent **writes** that value when it is inserted, deleted or given a new key. The
@@ -22,7 +22,6 @@ use walbraid_schemas::envelope::{Change, OldTuple};
 use super::{Access, Footprint, Scope, SpaceId, Touch};
 use crate::keyplan::equality::digest::KeyDigest;
 use crate::keyplan::firing::FiringOperation;
-use crate::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
 use crate::keyplan::parts::{self, IndexValue, SlotValue, UnreadableRow};
 use crate::keyplan::plan::{
     CheckedForeignKey, KeySlot, Plan, PlannedIndex, ReferencedIndex, SignatureSubject, TableKey,
@@ -38,22 +37,12 @@ pub(super) struct TraceScratch {
     new: Vec<SlotValue>,
     old: Vec<SlotValue>,
     text: Vec<u8>,
-    /// The row's old value in each index whose old values are read, as [`OldValues`] reports it.
-    old_hashes: Vec<Option<u64>>,
-    /// The row's new values in the same indexes, for the next change to the row.
-    new_hashes: Vec<Option<u64>>,
 }
 
-pub(super) fn add_change(
-    change: &Change,
-    targets: &[Target],
-    old: &mut dyn OldValues,
-    footprint: &mut Footprint,
-) {
+pub(super) fn add_change(change: &Change, targets: &[Target], footprint: &mut Footprint) {
     let mut scratch = std::mem::take(&mut footprint.scratch);
     let mut trace = FootprintTracer {
         footprint,
-        old,
         scratch: &mut scratch,
     };
     trace.add_change(change, targets);
@@ -69,7 +58,6 @@ pub(super) fn add_table(
     let mut scratch = std::mem::take(&mut footprint.scratch);
     let mut trace = FootprintTracer {
         footprint,
-        old: &mut NoOldValues,
         scratch: &mut scratch,
     };
     trace.add_table(operation, target);
@@ -78,16 +66,7 @@ pub(super) fn add_table(
 
 struct FootprintTracer<'a> {
     footprint: &'a mut Footprint,
-    old: &'a mut dyn OldValues,
     scratch: &'a mut TraceScratch,
-}
-
-/// The kind of answer that [`OldValues`] gave for a row. `Known` hashes are in `old_hashes`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LookedUp {
-    Unknown,
-    Gone,
-    Known,
 }
 
 impl FootprintTracer<'_> {
@@ -140,11 +119,9 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// Makes the unit run alone, and invalidates the old values that were read before this change.
     fn run_alone(&mut self, table: SpaceId, reason: SerialReason) {
         self.footprint.scope = Scope::Lane(reason);
         self.footprint.alone = table;
-        self.old.forget();
     }
 
     /// Makes the first change under a new table definition wait for the table's earlier changes. If
@@ -165,13 +142,11 @@ impl FootprintTracer<'_> {
                     }
                     _ => self.write_table(plan.table, SerialReason::ShapeChanged),
                 }
-                self.old.forget();
             }
         }
     }
 
     fn truncate(&mut self, tables: &[u32], targets: &[Target]) {
-        self.old.forget();
         for &table in tables {
             let Some(Ok(mapped)) = targets.get(table as usize) else {
                 self.run_alone(UNMAPPED_TABLE, SerialReason::Unmapped);
@@ -192,8 +167,6 @@ impl FootprintTracer<'_> {
         let plan = mapped.conflict();
         let TraceScratch { new, text, .. } = &mut *self.scratch;
         parts::read(mapped.table(), &plan.slots, tuple, new, text)?;
-        self.scratch.new_hashes.clear();
-        let mut all_known = true;
         for index in &plan.indexes {
             self.report_index(index);
             let value = index.held(&self.scratch.new, &plan.slots);
@@ -202,7 +175,6 @@ impl FootprintTracer<'_> {
                 let value = referenced.value.held(&self.scratch.new, &plan.slots);
                 self.add_parent_key(plan, referenced, value);
             }
-            all_known &= self.push_new_hash(index, value);
         }
         for parent in &plan.parents {
             let value = parent.value.held(&self.scratch.new, &plan.slots);
@@ -212,24 +184,15 @@ impl FootprintTracer<'_> {
             self.touch(*key, Access::Write, plan.table.space);
             self.report_serial(plan.table.space, reason);
         }
-        if let Some(row) = plan.row() {
-            let value = row.held(&self.scratch.new, &plan.slots);
-            self.record_row(plan, IndexValue::Nothing, value, all_known);
-        }
         Ok(())
     }
 
     fn delete(&mut self, mapped: &Mapped, old: &OldTuple) -> Result<(), UnreadableRow> {
         let plan = mapped.conflict();
         self.read_old(mapped, Some(old))?;
-        let row = plan
-            .row()
-            .map(|row| row.held(&self.scratch.old, &plan.slots));
-        let looked_up = self.look_up_old(plan, row);
-        let mut next_hash = 0;
         for index in &plan.indexes {
             self.report_index(index);
-            let value = self.find_old_value(plan, index, looked_up, &mut next_hash);
+            let value = index.held(&self.scratch.old, &plan.slots);
             self.remove_value(plan, index, value);
             if let Some(referenced) = &index.referenced {
                 let value = referenced.value.held(&self.scratch.old, &plan.slots);
@@ -239,9 +202,6 @@ impl FootprintTracer<'_> {
         for parent in &plan.parents {
             let value = parent.value.held(&self.scratch.old, &plan.slots);
             self.remove_reference(parent, value);
-        }
-        if let Some(row) = row {
-            self.record_row(plan, row, IndexValue::Nothing, true);
         }
         Ok(())
     }
@@ -264,21 +224,14 @@ impl FootprintTracer<'_> {
                 *new = *before;
             }
         }
-        let held = |row: &PlannedIndex, parts| row.held(parts, &plan.slots);
-        let row_old = plan.row().map(|row| held(row, &self.scratch.old));
-        let row_new = plan.row().map(|row| held(row, &self.scratch.new));
-        let looked_up = self.look_up_old(plan, row_old);
-        self.scratch.new_hashes.clear();
-        let (mut all_known, mut next_hash) = (true, 0);
         for index in &plan.indexes {
             self.report_index(index);
-            let before = self.find_old_value(plan, index, looked_up, &mut next_hash);
+            let before = index.held(&self.scratch.old, &plan.slots);
             let unchanged = index.plain && self.is_unchanged(plan, index, old.is_none());
             let mut after = index.held(&self.scratch.new, &plan.slots);
             if after == IndexValue::Unknown && (unchanged || self.is_unchanged_toast(index)) {
                 after = before;
             }
-            all_known &= self.push_new_hash(index, after);
             let stays = unchanged || index.exact && is_known(before) && before == after;
             if index.row || !stays {
                 self.remove_value(plan, index, before);
@@ -302,9 +255,6 @@ impl FootprintTracer<'_> {
                 self.remove_reference(parent, before);
                 self.add_reference(parent, after);
             }
-        }
-        if let (Some(before), Some(after)) = (row_old, row_new) {
-            self.record_row(plan, before, after, all_known);
         }
         Ok(())
     }
@@ -335,51 +285,6 @@ impl FootprintTracer<'_> {
         Ok(())
     }
 
-    /// Looks up the old values that the change does not include.
-    fn look_up_old(&mut self, plan: &Plan, row: Option<IndexValue>) -> LookedUp {
-        let (Some(index), Some(IndexValue::Hash(key))) = (plan.row(), row) else {
-            return LookedUp::Unknown;
-        };
-        if !plan.asks {
-            return LookedUp::Unknown;
-        }
-        match self.old.old(index.space, key) {
-            Old::Unknown => LookedUp::Unknown,
-            Old::Gone => LookedUp::Gone,
-            Old::Hashes(hashes) => {
-                self.scratch.old_hashes.clear();
-                self.scratch.old_hashes.extend_from_slice(hashes);
-                LookedUp::Known
-            }
-        }
-    }
-
-    /// The row's old value in `index`, from the change or else from the lookup. `next_hash` is the
-    /// position in `old_hashes`, and advances with each index whose old values are read.
-    fn find_old_value(
-        &self,
-        plan: &Plan,
-        index: &PlannedIndex,
-        looked_up: LookedUp,
-        next_hash: &mut usize,
-    ) -> IndexValue {
-        let number = *next_hash;
-        *next_hash += usize::from(index.wanted);
-        let value = index.held(&self.scratch.old, &plan.slots);
-        if value != IndexValue::Unknown || !index.wanted {
-            return value;
-        }
-        match looked_up {
-            LookedUp::Unknown => IndexValue::Unknown,
-            LookedUp::Gone => IndexValue::Nothing,
-            LookedUp::Known => match self.scratch.old_hashes.get(number) {
-                Some(Some(hash)) => IndexValue::Hash(*hash),
-                Some(None) => IndexValue::Nothing,
-                None => IndexValue::Unknown,
-            },
-        }
-    }
-
     fn is_unchanged_toast(&self, index: &PlannedIndex) -> bool {
         let same = |&slot: &usize| self.scratch.new[slot] == SlotValue::Same;
         index.slots.iter().all(same)
@@ -403,46 +308,8 @@ impl FootprintTracer<'_> {
         })
     }
 
-    /// Saves `value` if the index's old values are read. Returns false only if it is then unknown.
-    fn push_new_hash(&mut self, index: &PlannedIndex, value: IndexValue) -> bool {
-        if index.wanted {
-            self.scratch.new_hashes.push(match value {
-                IndexValue::Hash(hash) => Some(hash),
-                IndexValue::Nothing => None,
-                IndexValue::Unknown => return false,
-            });
-        }
-        true
-    }
-
-    /// Reports the row's new state to [`OldValues`], for the next change to the row. `all_known` is
-    /// true if `new_hashes` is complete.
-    fn record_row(&mut self, plan: &Plan, before: IndexValue, after: IndexValue, all_known: bool) {
-        let Some(index) = plan.row().filter(|_| plan.asks) else {
-            return;
-        };
-        if before == IndexValue::Unknown || after == IndexValue::Unknown {
-            // The row's key is unknown, so any row may have changed.
-            self.old.forget();
-        }
-        if let IndexValue::Hash(key) = before
-            && before != after
-        {
-            self.old.write(index.space, key, NewRow::Gone);
-        }
-        if let IndexValue::Hash(key) = after {
-            let row = match all_known {
-                true => NewRow::Hashes(&self.scratch.new_hashes),
-                false => NewRow::Unknown,
-            };
-            self.old.write(index.space, key, row);
-        }
-    }
-
     fn remove_value(&mut self, plan: &Plan, index: &PlannedIndex, value: IndexValue) {
-        let unknown = SerialReason::UnknownOldValue {
-            readable: index.wanted,
-        };
+        let unknown = SerialReason::UnknownOldValue;
         match value {
             IndexValue::Hash(key) => self.touch(key, Access::Write, index.space),
             IndexValue::Nothing => {}
@@ -451,7 +318,9 @@ impl FootprintTracer<'_> {
             }
             IndexValue::Unknown => {
                 self.touch(index.freed, Access::Free, index.space);
-                self.report_serial(index.space, &unknown);
+                if self.footprint.traded.is_waiting(plan.table.space) {
+                    self.report_serial(index.space, &unknown);
+                }
             }
         }
     }
@@ -461,7 +330,8 @@ impl FootprintTracer<'_> {
             IndexValue::Hash(key) => {
                 self.touch(key, Access::Write, index.space);
                 // No change frees the row-identifying index, or one whose values share one key.
-                if !index.row && index.hashed {
+                if !index.row && index.hashed && self.footprint.traded.is_waiting(plan.table.space)
+                {
                     self.touch(index.freed, Access::Take, index.space);
                 }
             }
@@ -489,9 +359,6 @@ impl FootprintTracer<'_> {
             return;
         }
         self.touch(referenced.released, Access::Take, referenced.space);
-        if !referenced.cascades.is_empty() {
-            self.old.forget();
-        }
         for &table in &referenced.cascades {
             self.write_table(table, referenced.cascade_reason.clone());
         }
@@ -541,10 +408,7 @@ impl FootprintTracer<'_> {
     }
 
     fn read_table(&mut self, table: TableKey) {
-        if self.footprint.last_table != Some(table.key) {
-            self.footprint.last_table = Some(table.key);
-            self.touch(table.key, Access::Read, table.space);
-        }
+        self.touch(table.key, Access::Read, table.space);
     }
 
     #[inline]

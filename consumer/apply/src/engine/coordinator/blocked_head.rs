@@ -10,10 +10,11 @@ use super::CommitCoordinator;
 use crate::engine::entry::UnitEntry;
 use crate::protocol::action::Action;
 use crate::transaction::state::State;
-use crate::transaction::unit::UnitId;
+use crate::transaction::unit::{Unit, UnitId};
 
-/// How long the head may run before the first query.
+/// How long the head may run before the first query. A group of transactions takes longer.
 const FIRST_PAUSE_MS: u64 = 10;
+const FIRST_GROUP_PAUSE_MS: u64 = 100;
 /// The pause between queries doubles up to this.
 const PAUSE_MAX_MS: u64 = 200;
 /// How long an answer may take before the later units are rolled back.
@@ -46,12 +47,17 @@ impl BlockedHeadTimer {
         }
     }
 
-    fn poll(&mut self, unit: UnitId, now_ms: u64, actions: &mut Vec<Action>) -> bool {
+    fn poll(&mut self, head: &Unit, now_ms: u64, actions: &mut Vec<Action>) -> bool {
+        let unit = head.id;
+        let pause_ms = match head.transactions.len() {
+            1 => FIRST_PAUSE_MS,
+            _ => FIRST_GROUP_PAUSE_MS,
+        };
         let watched = self.watched.take_if(|watched| watched.unit == unit);
         let watched = self.watched.insert(watched.unwrap_or(WatchedHead {
             unit,
-            query_at_ms: now_ms + FIRST_PAUSE_MS,
-            pause_ms: FIRST_PAUSE_MS,
+            query_at_ms: now_ms + pause_ms,
+            pause_ms,
             unanswered_since_ms: None,
             has_timed_out: false,
         }));
@@ -77,7 +83,7 @@ impl CommitCoordinator {
             self.blocked_head_timer.watched = None;
             return false;
         };
-        self.blocked_head_timer.poll(head.unit.id, now_ms, actions)
+        self.blocked_head_timer.poll(&head.unit, now_ms, actions)
     }
 }
 

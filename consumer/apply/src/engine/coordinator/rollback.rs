@@ -20,6 +20,8 @@ pub(in crate::engine) struct FailedUnit {
     pub(in crate::engine) is_head: bool,
     /// The unit is the head and ran in order, so no missing predecessor explains its error.
     pub(in crate::engine) is_final: bool,
+    /// The unit ran while earlier units of this lane may have been running.
+    pub(in crate::engine) has_overlapped: bool,
     /// The head ran after this lane's earlier units, but possibly before earlier transactions of
     /// other lanes. Its error is therefore not final.
     pub(in crate::engine) is_unsettled: bool,
@@ -98,6 +100,8 @@ impl CommitCoordinator {
             unit: Arc::clone(&entry.unit),
             is_head: index == 0,
             is_final: is_final(index, entry),
+            has_overlapped: (entry.attempt)
+                .is_some_and(|one| !one.is_in_order && !one.is_unsettled),
             is_unsettled: is_unsettled(index, entry),
             must_read_again,
         };

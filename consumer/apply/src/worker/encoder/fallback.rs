@@ -11,9 +11,6 @@ use crate::change::failure::Failure;
 /// A table's batching stays restricted for this many large units (those with `Sharing::All`).
 const FALLBACK_UNITS: u32 = 32;
 
-/// `unique_violation` and `exclusion_violation`.
-const COLLISIONS: [&str; 2] = ["23505", "23P01"];
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TableFallback {
     /// A row's changes are still merged, but never into an UPDATE, so UPDATEs keep their order.
@@ -33,7 +30,7 @@ impl Fallbacks {
             return;
         };
         let fallback = match error {
-            Some(error) if !COLLISIONS.contains(&error.sqlstate.as_str()) => return,
+            Some(_) if failure.find_collision().is_none() => return,
             Some(_) if !self.0.contains_key(&relation) => TableFallback::Ordered,
             _ => TableFallback::Unfolded,
         };

@@ -103,6 +103,26 @@ impl ChangeEncoder {
         }
     }
 
+    /// Writes, once for each unit, a statement that fails if a slot decodes the database's changes.
+    pub(in crate::worker) fn check_readers(
+        &mut self,
+        mapped: &Arc<Mapped>,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) {
+        if let Some(condition) = &mapped.reader_condition
+            && !std::mem::replace(&mut self.folding.has_checked_readers, true)
+        {
+            let reply = ExpectedReply::Net {
+                rows: 0,
+                is_checked: true,
+                folded: FoldedCounts::default(),
+                mapped: Arc::clone(mapped),
+            };
+            out.expecting(reply)
+                .execute_once(&check_no_reader(condition));
+        }
+    }
+
     fn write_fold(&mut self, fold: TableFold, out: &mut StatementOutput<'_, impl Sink>) {
         let (mapped, mut folded) = (Arc::clone(&fold.mapped), fold.folded);
         let Some(runs) = fold.into_runs(&mut self.builder, &self.guards.sources) else {
@@ -113,18 +133,7 @@ impl ChangeEncoder {
             }));
             return;
         };
-        if let Some(condition) = &mapped.reader_condition
-            && !std::mem::replace(&mut self.folding.has_checked_readers, true)
-        {
-            let reply = ExpectedReply::Net {
-                rows: 0,
-                is_checked: true,
-                folded: FoldedCounts::default(),
-                mapped: Arc::clone(&mapped),
-            };
-            out.expecting(reply)
-                .execute_once(&check_no_reader(condition));
-        }
+        self.check_readers(&mapped, out);
         let statements = runs.iter().map(NetRun::statement_count);
         folded.is_batched = statements.sum::<u64>() < folded.total();
         for NetRun {

@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use walbraid_apply::dependency::footprint::old_row;
 use walbraid_apply::engine::{Engine, OTHER_SESSION};
-use walbraid_apply::mapping::Mapped;
-use walbraid_apply::protocol::action::{Action, TakeOver};
+use walbraid_apply::protocol::action::{Action, Overlap, TakeOver};
 use walbraid_apply::protocol::event::{Event, Stored};
-use walbraid_apply::protocol::old_row::OldRow;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::record::Record;
 use walbraid_apply::transaction::unit::Unit;
@@ -20,7 +17,6 @@ use walbraid_schemas::{Body, Envelope, Lsn};
 use super::Environment;
 use super::producer::envelope;
 use super::worker::{Job, Worker};
-use crate::parallel::schema::table_of;
 
 pub struct Bundle {
     pub lanes: Vec<u32>,
@@ -203,12 +199,14 @@ impl Bundle {
                 run,
                 unit,
                 commit,
+                overlap,
                 ..
             } => {
                 let job = Job {
                     run,
                     unit: Unit::clone(&unit),
                     commit,
+                    awaits_resume: matches!(overlap, Overlap::Split(_)),
                     counted: None,
                     may_commit: false,
                 };
@@ -241,13 +239,9 @@ impl Bundle {
                 return Some(Event::Joined { worker });
             }
             Action::Disconnect { worker } => epoch.workers.truncate(worker.0),
-            Action::ReadOldValues { read, table, keys } => {
-                let rows = Some(self.old_rows(&table, &keys[0], env));
-                return Some(Event::OldValues {
-                    read,
-                    rows,
-                    took_us: 100,
-                });
+            Action::Resume { worker, run, .. } => {
+                env.seen.insert("late changes");
+                epoch.jobs(worker, run)?.back_mut()?.awaits_resume = false;
             }
             Action::ReadPrepared(wanted) => self.read_store(wanted.read, wanted.xid, env),
             Action::PauseFetch => epoch.is_paused = true,
@@ -278,21 +272,6 @@ impl Bundle {
             };
             self.epoch.events.push_back(Event::Stored { read, stored });
         }
-    }
-
-    fn old_rows(&self, mapped: &Mapped, keys: &[String], env: &mut Environment<'_>) -> Vec<OldRow> {
-        env.seen.insert("a read of old values");
-        let table = table_of(mapped.relation().oid);
-        let find = |(place, key): (usize, &String)| {
-            let key = key.parse().unwrap();
-            env.subscriber.assert_readable(&self.lanes, table, key);
-            let rows = &env.subscriber.state.world.tables[table];
-            let row = rows.iter().find(|row| row[0] == Some(key))?;
-            let text = row[1].map(|value| value.to_string());
-            let hashes = old_row(mapped, &[text.as_deref()]);
-            Some(OldRow { place, hashes })
-        };
-        keys.iter().enumerate().filter_map(find).collect()
     }
 }
 

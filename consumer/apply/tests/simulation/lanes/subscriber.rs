@@ -108,16 +108,6 @@ impl<'a> Subscriber<'a> {
         self.state.world = world;
     }
 
-    /// Checks that no other engine can change a row before `lanes` use its old values.
-    pub fn assert_readable(&self, lanes: &[u32], table: usize, key: i32) {
-        let row = (table, [Some(key), None, None]);
-        let mut unapplied = self.unapplied(self.wal.parts.len());
-        if let Some(next) = unapplied.find(|link| self.rows(*link).any(|one| one == row)) {
-            let is_own = lanes.contains(&(self.lane_of[next] as u32));
-            assert!(is_own, "{row:?} was read before link {next} changed it");
-        }
-    }
-
     fn depends(&self, link: usize, earlier: usize) -> bool {
         let ops = |link: usize| self.wal.history.links[link].ops.iter();
         let truncates = |op: &Op| matches!(op, Op::Truncate { .. });

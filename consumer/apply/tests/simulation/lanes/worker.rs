@@ -18,6 +18,7 @@ pub struct Job {
     pub run: u64,
     pub unit: Unit,
     pub commit: Commit,
+    pub awaits_resume: bool,
     /// Whether it reported a missing row, once it has reported its counts.
     pub counted: Option<bool>,
     pub may_commit: bool,
@@ -32,7 +33,10 @@ pub struct Worker {
 
 impl Worker {
     pub fn is_ready(&self) -> bool {
-        let job = self.jobs.front().filter(|job| !job.unit.is_open());
+        let job = self
+            .jobs
+            .front()
+            .filter(|job| !job.unit.is_open() && !job.awaits_resume);
         job.is_some_and(|job| job.counted.is_none() || job.may_commit)
     }
 
@@ -91,6 +95,7 @@ impl Worker {
             unit,
             tag: CommitTag::Commit,
             busy_us: env.random.below(2_000) as u64,
+            late_us: 0,
         }
     }
 

@@ -23,7 +23,6 @@ use super::Profile;
 use super::backend::{Backend, Faults};
 use super::history::History;
 use super::oracle::Oracle;
-use super::reads::Reads;
 use super::schema::{Lie, Schema, TABLES};
 use super::server::Server;
 use super::settings::{config, without_a_row};
@@ -70,7 +69,6 @@ pub struct Run {
     events: VecDeque<Event>,
     /// What was found when somebody asked who waits for whom; it arrives later.
     answer: Option<Vec<(WorkerId, WorkerId)>>,
-    reads: Reads,
     questions: Questions,
     connecting: bool,
     now_ms: u64,
@@ -145,7 +143,6 @@ impl Run {
             pace,
             events: VecDeque::new(),
             answer: None,
-            reads: Reads::default(),
             questions: Questions::default(),
             connecting: false,
             now_ms: 0,
@@ -292,6 +289,7 @@ impl Run {
             self.saw("two target transactions at once");
         }
         self.check();
+        self.check_waits();
         events
     }
 
@@ -313,11 +311,6 @@ impl Run {
     /// What was asked is answered, and the server looks for deadlocks.
     fn answer(&mut self, faults: Faults) -> bool {
         if !self.paused && self.answer_stored() {
-            return true;
-        }
-        let server = &self.subscriber.server;
-        if let Some(events) = self.reads.go_on(server, &mut self.random, faults.0) {
-            self.events.extend(events);
             return true;
         }
         if let Some(waits) = self.answer.take() {
@@ -389,6 +382,9 @@ impl Run {
 
     fn tell(&mut self, event: Event) {
         self.meet(&event);
+        if let Event::Failed { failure, .. } = &event {
+            self.check_failure(failure);
+        }
         let actions = crate::engine::handle(&mut self.engine, self.now_ms, event);
         for action in actions {
             self.execute(action);
@@ -428,6 +424,7 @@ impl Run {
         match action {
             Action::Run { worker, .. }
             | Action::Extend { worker, .. }
+            | Action::Resume { worker, .. }
             | Action::Commit { worker, .. }
             | Action::Abandon { worker, .. } => self.workers[worker.0].order(action),
             Action::CommitOffset { offset } => {
@@ -459,7 +456,6 @@ impl Run {
             Action::Remerge => unreachable!("this simulation merges no lanes"),
             Action::Stop(stop) => self.stopped = Some(*stop),
             Action::ReadPrepared(wanted) => self.questions.ask(wanted),
-            Action::ReadOldValues { read, table, keys } => self.reads.ask(read, table, keys),
             Action::WakeAt { .. } | Action::Report(_) => {}
         }
     }
@@ -471,7 +467,6 @@ impl Run {
         self.met.clear();
         self.called_back.clear();
         self.answer = None;
-        self.reads.clear();
         self.questions.clear();
         self.connecting = false;
         let initial = self.config.workers.initial();

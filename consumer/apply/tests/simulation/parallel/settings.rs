@@ -23,7 +23,6 @@ pub fn config(random: &mut Random) -> Config {
         stream: "shop".to_owned(),
         workers,
         conflict_keys_max: [1, 12, 40, 10_000, 10_000][random.below(5)],
-        resolver: !random.once_in(4),
         on_missing: if strict {
             OnMissing::Error
         } else {

@@ -81,8 +81,8 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// What the engine has counted; `resolver` as it is configured.
-    pub fn of(engine: &Engine, workers: &Peers, resolver: bool) -> Self {
+    /// What the engine has counted.
+    pub fn of(engine: &Engine, workers: &Peers) -> Self {
         let slow_tables = workers.list_slow_tables().into_iter().map(|one| SlowTable {
             table: one.table,
             change_us: one.change_us,
@@ -105,7 +105,7 @@ impl Statistics {
             transactions: *count,
         });
         Self {
-            explained: Explained::of(engine, resolver),
+            explained: Explained::of(engine),
             lanes: LaneCounts {
                 waits: waits.collect(),
                 routed: routed.collect(),

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_apply::schedule::retry_rule::Cause;
+use walbraid_apply::change::failure::Failure;
+use walbraid_apply::engine::failure_verdict;
+use walbraid_apply::schedule::retry_rule::{Cause, Verdict};
+use walbraid_apply::transaction::unit::UnitId;
 
 use super::super::schema::{Lie, MAIL, STAMPED, TABLES};
+use super::super::server::UNIQUE_VIOLATION;
 use super::Run;
 
 impl Run {
@@ -30,6 +34,44 @@ impl Run {
             Some(Lie::SafeTrigger) if only(STAMPED) => "a trigger that reads another table",
             lie => panic!("tables {wrong:?} are wrong after {applied} transactions; {lie:?}"),
         });
+    }
+
+    /// With a true catalog and valid rows, only a unique value that was freed unseen can collide.
+    pub(super) fn check_failure(&mut self, failure: &Failure) {
+        let is_transient = matches!(failure_verdict(failure), Verdict::Transient(_));
+        if self.lie.is_some() || self.profile.poisoned || is_transient {
+            return;
+        }
+        let relation = match failure {
+            Failure::Server { relation, .. } => relation.clone(),
+            Failure::Batch { relation, .. } => Some(relation.clone()),
+            Failure::Missing { .. } | Failure::Build { .. } => None,
+        };
+        let mut tables = self.schema.tables.iter().zip(&self.targets[0]);
+        let hides_old_values = tables.any(|(spec, target)| {
+            let name = target.as_ref().unwrap().relation().sql();
+            Some(name) == relation && !spec.full && spec.uniques.len() > 1
+        });
+        let is_collision = failure.sqlstate() == Some(UNIQUE_VIOLATION);
+        assert!(hides_old_values && is_collision, "{failure:?}");
+        self.saw("a unique value taken too early");
+    }
+
+    /// With a true catalog, no unit waits for a later one. A deferred index is the exception: a
+    /// later unit may hold a value twice for a moment, while an earlier one moves the other row.
+    pub(super) fn check_waits(&self) {
+        let is_deferred = self.schema.tables[MAIL].uniques[1].deferred;
+        if self.lie.is_some() || self.profile.poisoned || is_deferred {
+            return;
+        }
+        for (waiter, holder) in self.subscriber.server.waits() {
+            let [waiter, holder] = [waiter, holder].map(|one| self.workers[one].session.unit());
+            let is_abandoned = |unit: Option<UnitId>| self.called_back.contains(&unit.unwrap());
+            assert!(
+                waiter > holder || is_abandoned(waiter) || is_abandoned(holder),
+                "{waiter:?} waits for {holder:?}"
+            );
+        }
     }
 
     pub(super) fn check_limits(&self) {
@@ -63,14 +105,7 @@ impl Run {
     pub(super) fn count_retries(&mut self) {
         let retries = self.engine.status().retries;
         if self.lie.is_none() && !self.profile.poisoned {
-            // Who is told the truth never lets two run at once that get in each other's way. But
-            // for one case: a later unit holds a value twice for a moment, as an index allows whose
-            // checks are left to the commit, and a row that keeps the value is moved before it.
-            let deferred = self.schema.tables[MAIL].uniques[1].deferred;
-            let causes = [Cause::NotHead, Cause::NotFound, Cause::Blocked];
-            for cause in &causes[..if deferred { 2 } else { 3 }] {
-                assert_eq!(retries[*cause as usize], 0, "{}", cause.name());
-            }
+            assert_eq!(retries[Cause::NotFound as usize], 0, "a row was missed");
         }
         for (cause, times) in Cause::ALL.iter().zip(retries) {
             if times > 0 {

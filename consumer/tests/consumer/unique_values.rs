@@ -2,15 +2,10 @@
 //! wire never tells which e-mail a row gives up.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
-use tokio_postgres::types::ToSql;
-use walbraid_apply::mapping::Mapped;
-use walbraid_apply::old_values::query::query;
 use walbraid_schemas::{Change, Table, Value};
 use walbraid_subscriber::config::{ConsumerConfig, Workers};
-use walbraid_subscriber::database::catalog;
 use walbraid_subscriber::metrics::Metrics;
 
 use crate::bed::{Bed, connect};
@@ -28,11 +23,10 @@ fn users() -> Table {
     table("users", &["id int4*", "email text", "note text"])
 }
 
-fn config(bed: &Bed, resolver: bool) -> ConsumerConfig {
+fn config(bed: &Bed) -> ConsumerConfig {
     let mut config = bed.config();
     config.apply.workers = Workers::Fixed(WORKERS);
     config.apply.group_transactions_max = 1;
-    config.apply.resolver = resolver;
     config
 }
 
@@ -121,19 +115,10 @@ impl Model {
     }
 }
 
-/// What becomes of old values.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum OldValues {
-    Read,
-    /// The session that reads them is ended while it is needed.
-    Disturbed,
-    NotRead,
-}
-
-/// Applies a random load, and compares; how many reads there were.
-async fn loaded(name: &str, old_values: OldValues) -> u64 {
+#[tokio::test(flavor = "multi_thread")]
+async fn emails_are_handed_over_and_swapped_between_rows() {
     const TRANSACTIONS: usize = 600;
-    let bed = Bed::new(name, TABLES).await;
+    let bed = Bed::new("emails", TABLES).await;
     let fill = format!("INSERT INTO users SELECT n, 'old ' || n FROM generate_series(1, {ROWS}) n");
     bed.sql.batch_execute(&fill).await.unwrap();
     let seed = u64::from(std::process::id()) << 20 | 0x9e37;
@@ -154,17 +139,8 @@ async fn loaded(name: &str, old_values: OldValues) -> u64 {
             written += 1;
         }
         if written > TRANSACTIONS / 2 {
-            let config = || config(&bed, old_values != OldValues::NotRead);
-            consumer.get_or_insert_with(|| bed.consume_counted(config(), metrics.clone()));
+            consumer.get_or_insert_with(|| bed.consume_counted(config(&bed), metrics.clone()));
         }
-    }
-    let disturb = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-        WHERE datname = current_database() AND application_name LIKE '% old values'";
-    if old_values == OldValues::Disturbed {
-        bed.until("a session was ended", async || {
-            !bed.sql.query(disturb, &[]).await.unwrap().is_empty()
-        })
-        .await;
     }
     bed.drained().await;
     let rows = bed
@@ -179,35 +155,17 @@ async fn loaded(name: &str, old_values: OldValues) -> u64 {
     bed.until("the lane's row says so", runs).await;
     let lane = metrics.lane(0);
     assert_eq!(lane.missing_updates.get() + lane.missing_deletes.get(), 0);
-    if old_values != OldValues::Disturbed {
-        assert_eq!(lane.old_values_failed.get(), 0, "seed {seed}");
-    }
     consumer.unwrap().stop().await;
     bed.done().await;
-    lane.old_values_reads.get()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn emails_are_handed_over_and_swapped_between_rows() {
-    assert!(loaded("emails", OldValues::Read).await > 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_session_that_reads_old_values_may_be_lost() {
-    assert!(loaded("emails_lost", OldValues::Disturbed).await > 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn emails_are_handed_over_in_order_where_old_values_are_not_read() {
-    assert_eq!(loaded("emails_off", OldValues::NotRead).await, 0);
 }
 
 /// The head waits for somebody else's lock; six rows get other e-mails, then a row of a table that
-/// nobody waits for comes. How many transactions have run when that one has.
-async fn ahead_of_a_head(name: &str, resolver: bool) -> usize {
+/// nobody waits for comes.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_change_their_emails_run_side_by_side() {
     const ROWS: i64 = 6;
     assert!(ROWS as usize + 2 <= WORKERS, "each may have a worker");
-    let bed = Bed::new(name, TABLES).await;
+    let bed = Bed::new("ahead", TABLES).await;
     let fill = format!("INSERT INTO users SELECT n, 'old ' || n FROM generate_series(1, {ROWS}) n");
     bed.sql.batch_execute(&fill).await.unwrap();
     let (users, other) = (users(), table("other", &["id int4*", "note text"]));
@@ -228,7 +186,7 @@ async fn ahead_of_a_head(name: &str, resolver: bool) -> usize {
         .batch_execute("BEGIN; SELECT FROM other WHERE id = 1 FOR UPDATE")
         .await
         .unwrap();
-    let consumer = bed.consume_with(config(&bed, resolver));
+    let consumer = bed.consume_with(config(&bed));
     // Who has run waits for its turn, its changes done and its locks held.
     let waiting = "
         FROM pg_stat_activity a
@@ -242,12 +200,10 @@ async fn ahead_of_a_head(name: &str, resolver: bool) -> usize {
         bed.value(&waiting("other")).await == "1"
     })
     .await;
-    let expected = if resolver { ROWS } else { 1 };
     bed.until("who depends on nothing has run", async || {
-        bed.value(&waiting("users")).await == expected.to_string()
+        bed.value(&waiting("users")).await == ROWS.to_string()
     })
     .await;
-    let ran = bed.value(&waiting("users")).await;
     blocker.batch_execute("ROLLBACK").await.unwrap();
     bed.drained().await;
     let changed = bed
@@ -255,81 +211,5 @@ async fn ahead_of_a_head(name: &str, resolver: bool) -> usize {
         .await;
     assert_eq!(changed, ROWS.to_string());
     consumer.stop().await;
-    bed.done().await;
-    ran.parse().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rows_that_change_their_emails_run_side_by_side() {
-    assert_eq!(ahead_of_a_head("ahead", true).await, 6);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rows_that_change_their_emails_wait_where_old_values_are_not_read() {
-    assert_eq!(ahead_of_a_head("ahead_off", false).await, 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn old_values_are_found_in_partitions_by_keys_of_any_type() {
-    let tables = "
-        CREATE TYPE kind AS ENUM ('big', 'Small');
-        CREATE DOMAIN size AS kind;
-        CREATE TABLE parted (
-            a uuid, b date, c numeric(9, 3), d bytea, e boolean, f text, g size, v text,
-            PRIMARY KEY (a, b, c, d, e, f, g), UNIQUE (v, b)
-        ) PARTITION BY RANGE (b);
-        CREATE TABLE early PARTITION OF parted FOR VALUES FROM ('2000-01-01') TO ('2020-01-01');
-        CREATE TABLE late PARTITION OF parted FOR VALUES FROM ('2020-01-01') TO ('2040-01-01');
-        INSERT INTO parted VALUES
-            ('00000000-0000-0000-0000-00000000000a', '2010-02-03', 1.5, '\\x00ff', true, 'it''s',
-             'Small', 'one'),
-            ('00000000-0000-0000-0000-00000000000b', '2030-02-03', 1.5, '\\x00ff', true, 'it''s',
-             'big', NULL)";
-    let bed = Bed::new("parted", tables).await;
-    let published = table(
-        "parted",
-        &[
-            "a uuid*",
-            "b date*",
-            "c numeric*",
-            "d bytea*",
-            "e bool*",
-            "f text*",
-            "g text*",
-            "v text",
-        ],
-    );
-    let reader = catalog::Session::new(connect(&bed.url).await).await;
-    let relation = catalog::read_with_keys(&reader.unwrap(), "public", "parted")
-        .await
-        .unwrap();
-    let mapped = Mapped::new(Arc::new(published), relation.map(Arc::new)).unwrap();
-    let query = query(&mapped);
-    let keys = [
-        [
-            "00000000-0000-0000-0000-00000000000b",
-            "00000000-0000-0000-0000-00000000000a",
-        ],
-        ["2030-02-03", "2010-02-03"],
-        ["1.500", "1.500"],
-        ["\\x00ff", "\\x00ff"],
-        ["t", "t"],
-        ["it's", "it's"],
-        ["big", "Small"],
-    ];
-    let parameters: Vec<Vec<&str>> = keys.iter().map(|texts| texts.to_vec()).collect();
-    let parameters: Vec<&(dyn ToSql + Sync)> = parameters.iter().map(|texts| texts as _).collect();
-    let found = bed.sql.query(&query.sql, &parameters).await.unwrap();
-    let mut found: Vec<(i64, Option<String>)> = found
-        .iter()
-        .map(|row| (row.get(0), row.get(query.columns)))
-        .collect();
-    found.sort();
-    assert_eq!(
-        found,
-        [(1, None), (2, Some("one".to_owned()))],
-        "{}",
-        query.sql
-    );
     bed.done().await;
 }

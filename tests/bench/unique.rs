@@ -1,9 +1,9 @@
-//! `resolver`: several workers where old values are not on the wire.
+//! `unique`: several workers where old values are not on the wire.
 //!
 //! The transactions of `parallel`, each stalling 2 ms in the subscriber, but what they update is a
 //! table with a unique e-mail under REPLICA IDENTITY DEFAULT: one row gets another e-mail, one
 //! another balance, and in every hundredth transaction the one hands its e-mail over to the other.
-//! Drained with one worker, with 8, and with 8 whose consumer does not read old values.
+//! Drained with one worker, and with 8.
 
 use walbraid_tests::bed::Bed;
 
@@ -21,32 +21,25 @@ pub(crate) async fn run(rounds: u32) -> bool {
     small::prepare(&bed).await;
     stall(&bed).await;
     users(&bed).await;
-    let (mut one, mut many, mut without) =
-        (Samples::default(), Samples::default(), Samples::default());
+    let (mut one, mut many) = (Samples::default(), Samples::default());
     let mut written = 0;
     for round in 1..=rounds {
-        let mut drain = async |workers: u32, resolver| {
+        let mut drain = async |workers: u32| {
             let first = written + 1;
             written += TRANSACTIONS;
-            let rate = one_by_one(&bed, (first, written), &workers.to_string(), resolver).await;
-            let resolves = if resolver { "on" } else { "off" };
-            println!(
-                "round {round}: {workers} workers, resolver {resolves}: {rate:.0} transactions/s"
-            );
+            let rate = one_by_one(&bed, (first, written), &workers.to_string()).await;
+            println!("round {round}: {workers} workers: {rate:.0} transactions/s");
             rate
         };
-        one.push(drain(1, true).await);
-        many.push(drain(WORKERS, true).await);
-        without.push(drain(WORKERS, false).await);
+        one.push(drain(1).await);
+        many.push(drain(WORKERS).await);
         bed.assert_equal().await;
     }
     println!("1 worker {one} transactions/s");
-    let ratio = without.over(&one);
-    println!("{WORKERS} workers, resolver off {without} transactions/s, ratio {ratio}");
     let ratio = many.over(&one);
-    println!("{WORKERS} workers, resolver on {many} transactions/s, ratio {ratio}");
+    println!("{WORKERS} workers {many} transactions/s, ratio {ratio}");
     let verdict = Verdict {
-        name: "resolver",
+        name: "unique",
         ratio: ratio.median(),
         floor: FLOOR,
         target: FLOOR,
