@@ -141,7 +141,8 @@ mod long {
         let blocker = bed.subscriber().await;
         let mut pipeline = hold_schema_change(&bed, &blocker).await;
         // The loader's first step waits for this lock when it reads the table's definition.
-        let subscriber = bed.subscriber().await;
+        // A new session also waits for it, if the server must rebuild its cache of the catalog.
+        let (subscriber, observer) = (bed.subscriber().await, bed.subscriber().await);
         subscriber.run("BEGIN; LOCK pg_catalog.pg_range").await;
         pipeline.consumer().expect_in_log(event("retry_started"));
 
@@ -155,12 +156,12 @@ mod long {
         first.run("BEGIN; ALTER TABLE t RENAME TO u").await;
         second.run("COMMIT").await;
         let loader = "pid IN (SELECT pid FROM pg_stat_activity WHERE application_name ~ 'copy$')";
-        wait_for_blocked(&bed.subscriber().await, loader).await;
+        wait_for_blocked(&observer, loader).await;
         first.run("COMMIT").await;
 
         let producer = pipeline.producer.as_ref().unwrap();
         producer.wait_for_log(event("table_read_canceled")).await;
-        wait_for_loader_polls(&bed.subscriber().await).await;
+        wait_for_loader_polls(&observer).await;
         subscriber.run("COMMIT").await;
         assert_only_delayed(&bed, pipeline, &blocker).await;
     }
