@@ -154,9 +154,9 @@ impl DemoServers {
             text.push_str("two_phase = true\n");
         }
         match flow.opposite {
-            // Groups of the shop's transactions would nearly all share a row, and form a chain.
             None => text.push_str(&format!(
-                "\n[snapshot]\nmode = \"initial\"\n\n[consumer]\nworkers = {WORKERS}\ngroup = {GROUP}\n"
+                "\n[snapshot]\nmode = \"initial\"\n\n\
+                 [consumer]\nworkers = {WORKERS}\ngroup = {GROUP}\n"
             )),
             Some(opposite) => text.push_str(&format!(
                 "origin = \"none\"\n\n[conflicts]\npolicy = \"last_update_wins\"\n\

@@ -157,7 +157,7 @@ impl CommitCoordinator {
 
     /// Replaces the head, which must not be on a worker, by one unit for each of its transactions.
     /// They run in order. The last one gets the head's conflict keys, so later units wait for all.
-    pub(super) fn split_head(&mut self) {
+    pub(super) fn divide_head(&mut self) {
         let Some(mut head) = self.units.pop_front() else {
             return;
         };

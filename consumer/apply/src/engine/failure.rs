@@ -4,7 +4,7 @@
 //!
 //! 1. The head is a *guarded group* (several transactions of a stream that compares commit times),
 //!    and met a lock, or found that the subscriber has another stream. It runs again at once. It is
-//!    split, unless this was its first failure on a lock.
+//!    divided, unless this was its first failure on a lock.
 //! 2. A session is in an unexpected state. A takeover reopens all sessions, but only once for a
 //!    transaction, because a trigger can raise the same error.
 //! 3. The error is transient, such as a deadlock, a shutdown or a full disk. The head runs again
@@ -14,8 +14,8 @@
 //! 4. The unit did not run in order, so the error is not final. It runs again in order.
 //! 5. The error is a unique violation. The unit runs again with conflict detection, if enabled.
 //! 6. A statement for many rows failed. The unit runs again with one statement for each change.
-//! 7. The unit has several transactions. It is split, so that those before the failing one commit,
-//!    and the stop names one xid.
+//! 7. The unit has several transactions. It is divided, so that those before the failing one
+//!    commit, and the stop names one xid.
 //! 8. A table may have changed, which can explain any error. A takeover rereads the catalog, once.
 //! 9. The lane stops.
 
@@ -66,7 +66,7 @@ impl Engine {
             }
             Verdict::Transient(Cause::Resources) if unit.transactions.len() > 1 => {
                 self.retries.count(Cause::Resources);
-                self.split_head();
+                self.divide_head();
                 self.roll_back_later_units(actions);
             }
             Verdict::Transient(cause) => {
@@ -94,7 +94,7 @@ impl Engine {
                     return self.reread_catalog(first.commit_lsn, actions);
                 }
             }
-            _ if unit.transactions.len() > 1 => return self.split_head(),
+            _ if unit.transactions.len() > 1 => return self.divide_head(),
             _ if !self.mapping_trust.was_reread_for(first.commit_lsn) => {
                 return self.reread_catalog(first.commit_lsn, actions);
             }
@@ -135,7 +135,7 @@ impl Engine {
         if failed.is_head {
             self.retries.count(cause);
             if cause == Cause::Batch || self.retries.note_lock_failure(first) {
-                self.split_head();
+                self.divide_head();
             }
         }
         failed.is_head
@@ -184,8 +184,8 @@ impl Engine {
         self.retries.count_many(Cause::MadeWay, rolled_back);
     }
 
-    pub(super) fn split_head(&mut self) {
-        self.coordinator.split_head();
+    pub(super) fn divide_head(&mut self) {
+        self.coordinator.divide_head();
         self.analyzer.rebuild_dag(&self.coordinator, &mut self.dag);
     }
 

@@ -4,8 +4,8 @@
 //! makes sure that no unit keeps its locks while it waits for another lane:
 //!
 //! 1. The head fails or misses a row before all peers have caught up with it. It waits for them,
-//!    and later units roll back. A head of several transactions is split first, because a peer may
-//!    wait for one of them.
+//!    and later units roll back. A head of several transactions is divided first, because a peer
+//!    may wait for one of them.
 //! 2. A later record of a running open unit must wait for a peer. The transaction rolls back, is
 //!    read again, and then waits for all peers before it starts.
 //! 3. The head waits for a lock outside its own engine. The holder may be another engine's unit,
@@ -146,7 +146,7 @@ impl Engine {
                 }
             }
             _ if is_settled => {}
-            _ => self.split_head(),
+            _ => self.divide_head(),
         }
     }
 

@@ -78,7 +78,7 @@ pub struct RecordedUnit {
     /// Its first 32 attempts, oldest first.
     pub attempts: Vec<RecordedAttempt>,
     /// The unit failed, and each of its transactions became a unit of its own.
-    pub is_split: bool,
+    pub is_divided: bool,
 }
 
 /// A unit's dependency on an earlier unit, or on another lane.
@@ -165,14 +165,14 @@ impl RecordedUnit {
             edges_left_out: 0,
             formed_ms,
             attempts: Vec::new(),
-            is_split: false,
+            is_divided: false,
         }
     }
 
-    /// Whether the unit has committed, or was split into one unit for each transaction.
+    /// Whether the unit has committed, or was divided into one unit for each transaction.
     fn is_finished(&self) -> bool {
         let committed = |attempt: &RecordedAttempt| attempt.end == AttemptEnd::Committed;
-        self.is_split || self.attempts.iter().any(committed)
+        self.is_divided || self.attempts.iter().any(committed)
     }
 }
 
@@ -245,15 +245,15 @@ impl Recording {
         self.units.push(recorded);
     }
 
-    /// Records `unit` if it resulted from the split of a recorded unit.
-    fn add_split_part(&mut self, now_ms: u64, unit: &Unit) {
+    /// Records `unit` if it resulted from dividing a recorded unit.
+    fn add_divided_part(&mut self, now_ms: u64, unit: &Unit) {
         let commit_lsn = unit.transactions.first().map(|first| first.commit_lsn);
         let holds = |whole: &&mut RecordedUnit| {
             let mut lsns = whole.transactions.iter().map(|(_, lsn)| Some(*lsn));
             lsns.any(|lsn| lsn == commit_lsn)
         };
         if let Some(whole) = self.units.iter_mut().find(holds) {
-            whole.is_split = true;
+            whole.is_divided = true;
             let part = RecordedUnit::of(unit, whole.dependence, now_ms);
             self.units.push(part);
         }
@@ -261,7 +261,7 @@ impl Recording {
 
     fn add_attempt(&mut self, now_ms: u64, worker: WorkerId, run: u64, unit: &Unit) {
         if self.find_unit(unit.id).is_none() {
-            self.add_split_part(now_ms, unit);
+            self.add_divided_part(now_ms, unit);
         }
         self.attempts += 1;
         let number = self.attempts;

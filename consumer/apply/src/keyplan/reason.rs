@@ -39,7 +39,7 @@ pub enum SerialReason {
         /// The column.
         column: Arc<str>,
     },
-    /// A change freed an index value that the publisher did not send, and other changes wait for it.
+    /// A change freed an index value that the publisher did not send, and others wait for it.
     UnknownOldValue,
     /// A change wrote an unknown index value: an unchanged TOASTed column, or text that is not
     /// canonical for the subscriber's type.

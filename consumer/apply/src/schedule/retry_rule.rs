@@ -46,7 +46,7 @@ pub enum Cause {
     /// The subscriber's table definitions may have changed since the catalog was read.
     Shape,
     /// A multi-row statement failed. Or the unit had several transactions of a stream that compares
-    /// commit times, and had to be split because the subscriber has another stream.
+    /// commit times, and had to be divided because the subscriber has another stream.
     Batch,
 }
 

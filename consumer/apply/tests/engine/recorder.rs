@@ -35,7 +35,7 @@ fn line(recording: &Recording, unit: &RecordedUnit) -> String {
             .collect();
         line += &format!("; on {} {}: {end}", attempt.worker.0, times.join(" "));
     }
-    if unit.is_split {
+    if unit.is_divided {
         line += "; split";
     }
     line

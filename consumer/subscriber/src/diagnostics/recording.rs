@@ -171,7 +171,7 @@ impl Unit {
             attempts: attempts
                 .map(|attempt| Attempt::of(attempt, since))
                 .collect(),
-            split: recorded.is_split,
+            split: recorded.is_divided,
         }
     }
 }
