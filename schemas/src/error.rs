@@ -105,8 +105,8 @@ impl Stop {
         self.with_remedy(Remedy::RecreateStream)
     }
 
-    /// What two attempts that meet the same error have in common, even if only one of them has
-    /// read the end of the transaction.
+    /// Identifies the error across attempts, even if only one of them has read the end of the
+    /// transaction.
     pub fn identify(&self) -> StopIdentity {
         let failed = self.facts.transaction.as_deref();
         StopIdentity {

@@ -1,4 +1,4 @@
-//! What the producer, the consumer and the exporter each need in order to run.
+//! Runtime support that the producer, the consumer and the exporter share.
 
 pub mod backoff;
 pub(crate) mod metric_set;

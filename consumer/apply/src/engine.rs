@@ -58,7 +58,6 @@ pub use crate::transaction::buffer::replay::ParkedRecord;
 
 use self::analysis::DependencyAnalyzer;
 use self::coordinator::CommitCoordinator;
-use self::counters::CommitTime;
 use self::dispatch::DispatchRules;
 use self::entry::{AttemptId, UnitEntry};
 use self::grouping::UnitSizer;
@@ -69,7 +68,7 @@ use self::recorder::UnitRecorder;
 use self::retries::RetryTracker;
 use crate::dependency::dag::Dag;
 use crate::protocol::action::{Action, TakeOver};
-use crate::protocol::event::{CommitTag, Event};
+use crate::protocol::event::{CommitTag, Event, UnitTime};
 use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::Scheduler;
@@ -279,7 +278,7 @@ impl Engine {
                 now_ms,
                 AttemptId { worker, run, unit },
                 tag,
-                CommitTime { busy_us, late_us },
+                UnitTime { busy_us, late_us },
                 actions,
             ),
             Event::Counted {
@@ -318,7 +317,7 @@ impl Engine {
         now_ms: u64,
         attempt: AttemptId,
         tag: CommitTag,
-        time: CommitTime,
+        time: UnitTime,
         actions: &mut Vec<Action>,
     ) {
         let reporter = self.scheduler.find_reporter(attempt.worker, attempt.run);

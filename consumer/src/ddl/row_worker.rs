@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use walbraid_apply::change::binding::BuildError;
 use walbraid_apply::change::failure::{Failure as UnitFailure, Place};
 use walbraid_apply::mapping::MappingError;
-use walbraid_apply::protocol::action::Overlap;
+use walbraid_apply::protocol::action::AttemptOverlap;
 use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::retry_rule::{Cause as RetryCause, Verdict};
@@ -111,7 +111,7 @@ impl RowWorker {
             run: RUN,
             unit: Arc::new(unit),
             commit: Commit::WhenCounted,
-            overlap: Overlap::None,
+            overlap: AttemptOverlap::None,
             singly: attempt.is_rerun,
             examine_until: attempt.is_rerun.then_some(attempt.transaction.commit_lsn),
         };

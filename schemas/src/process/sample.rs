@@ -1,4 +1,4 @@
-//! What a running producer, consumer or exporter tells its process about itself.
+//! The state that a running producer, consumer or exporter reports to its process.
 
 /// The present state of a pipeline, over all its lanes.
 #[derive(Clone, Copy, Debug, Default)]

@@ -11,13 +11,13 @@ const CPU_LIMIT: f64 = 1.25;
 const CPU_TARGET: f64 = 1.1;
 
 /// One backlog, drained by a system and by the one that it is compared with.
-struct Comparison {
+struct WorkloadComparison {
     workload: Workload,
     /// The reference first.
     systems: [System; 2],
 }
 
-impl Comparison {
+impl WorkloadComparison {
     fn list() -> Vec<Self> {
         let default = || System::Walbraid(String::new());
         let mut comparisons = vec![
@@ -76,8 +76,8 @@ impl Comparison {
 /// Runs the comma-separated `parts`. Returns whether all are within their limits, or `None` if a
 /// name is unknown.
 pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> {
-    let all = Comparison::list();
-    let chosen: Vec<&Comparison> = match parts {
+    let all = WorkloadComparison::list();
+    let chosen: Vec<&WorkloadComparison> = match parts {
         "all" => all.iter().collect(),
         _ => (parts.split(','))
             .map(|part| all.iter().find(|one| one.workload.name() == part))

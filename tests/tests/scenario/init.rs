@@ -1,4 +1,4 @@
-//! What a new user installs and runs first, and the scripts that `init` writes.
+//! A new user's installation and first commands, and the scripts that `init` writes.
 
 mod first_steps;
 mod installation;

@@ -1,4 +1,4 @@
-//! What the producer reads from the publisher: publications, backlogs and messages.
+//! The producer's input from the publisher: publications, backlogs and messages.
 
 mod catch_up;
 mod logical_messages;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Config;
 use super::coordinator::{CommitCoordinator, CommittedUnit};
-use super::counters::{CommitTime, Tally};
+use super::counters::Tally;
 use super::entry::UnitEntry;
 use super::splitting::{is_crowded, may_reorder};
 use super::touches::{OpenUnitTables, UnitTouches};
@@ -17,6 +17,7 @@ use crate::dependency::analyzer::{ConflictHash, Dependence, Edge, LANE};
 use crate::dependency::dag::Dag;
 use crate::dependency::footprint::{self, Footprint, Scope};
 use crate::dependency::late::LateChanges;
+use crate::protocol::event::UnitTime;
 use crate::schedule::pace::PoolState;
 use crate::transaction::prepared;
 use crate::transaction::unit::{Piece, Unit};
@@ -164,7 +165,7 @@ impl DependencyAnalyzer {
         }
     }
 
-    pub(super) fn remove_unit(&mut self, committed: &CommittedUnit, time: CommitTime) {
+    pub(super) fn remove_unit(&mut self, committed: &CommittedUnit, time: UnitTime) {
         self.hash.committed(committed.unit.id);
         self.tally.count_commit(committed, time);
     }
@@ -175,8 +176,8 @@ impl DependencyAnalyzer {
         let Some(relation) = failure.find_collision() else {
             return;
         };
-        let mut targets = unit.pieces().flat_map(|piece| piece.targets()).flatten();
-        if let Some(mapped) = targets.find(|mapped| mapped.relation().sql() == relation) {
+        let mut mappings = unit.mappings();
+        if let Some(mapped) = mappings.find(|mapped| mapped.relation().sql() == relation) {
             self.footprint.traded.count_rerun(mapped.conflict().table());
         }
     }

@@ -16,6 +16,7 @@ use crate::dependency::analyzer::{Analysis, Dependence, Edge, LANE};
 use crate::dependency::footprint::{self, Footprint, Scope, SpaceId};
 use crate::dependency::late::LateChanges;
 use crate::keyplan::reason::SerialReason;
+use crate::protocol::event::UnitTime;
 use crate::transaction::unit::{Transaction, Unit};
 
 /// The most entries in each map of a `Tally`. Further tables, keys and reasons are only in totals.
@@ -55,13 +56,6 @@ pub struct Tally {
     tables: HashMap<SpaceId, TableTally>,
     keys: HashMap<SpaceId, KeyTally>,
     serial: HashMap<(SpaceId, SerialReason), SerialTally>,
-}
-
-/// The times of `Event::Committed`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct CommitTime {
-    pub(super) busy_us: u64,
-    pub(super) late_us: u64,
 }
 
 /// The counts of the analyzed transactions that change one table.
@@ -144,7 +138,7 @@ impl Tally {
         self.in_order += self.count_unit(unit).len() as u64;
     }
 
-    pub(super) fn count_commit(&mut self, committed: &CommittedUnit, time: CommitTime) {
+    pub(super) fn count_commit(&mut self, committed: &CommittedUnit, time: UnitTime) {
         self.busy_us += time.busy_us;
         if committed.workers > 1 {
             self.parallel_us += time.busy_us;

@@ -11,7 +11,7 @@ use super::entry::{AttemptPart, UnitAttempt, UnitEntry};
 use super::lanes::{is_settled, waits_for_peer};
 use super::retries::RetryTracker;
 use crate::dependency::dag::Dag;
-use crate::protocol::action::{Action, Overlap};
+use crate::protocol::action::{Action, AttemptOverlap};
 use crate::schedule::commit_order::{self, Commit, OnMissing};
 use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::scheduler::{Bound, Scheduler, WorkerId};
@@ -65,14 +65,14 @@ impl EarlierUnits {
 
 /// Where a unit may run.
 #[derive(Clone, Copy, Debug)]
-struct Placement {
+struct UnitPlacement {
     /// The units that it must follow if it runs whole.
     predecessors: EarlierUnits,
     /// Its early changes may run on any worker.
     may_split: bool,
 }
 
-impl Placement {
+impl UnitPlacement {
     fn bound(self) -> Bound {
         match self.may_split {
             true => Bound::Free,
@@ -121,16 +121,16 @@ impl Scheduler {
         entry: &mut UnitEntry,
         worker: WorkerId,
         earlier: EarlierUnits,
-        placement: Placement,
+        placement: UnitPlacement,
         rules: &DispatchRules<'_>,
     ) -> Option<Action> {
         let is_next = earlier.precede_on(worker);
         let overlap = if is_next {
-            Overlap::None
+            AttemptOverlap::None
         } else if placement.predecessors.precede_on(worker) {
-            Overlap::Whole
+            AttemptOverlap::Whole
         } else {
-            Overlap::Split(entry.late.clone()?)
+            AttemptOverlap::Split(entry.late.clone()?)
         };
         let is_in_order = is_next && is_settled(rules.lanes, &entry.unit);
         let commit = commit_order::mode(is_in_order, rules.on_missing);
@@ -145,8 +145,8 @@ impl Scheduler {
             is_in_order,
             is_unsettled: is_next && !is_in_order,
             part: match overlap {
-                Overlap::None | Overlap::Whole => AttemptPart::Whole,
-                Overlap::Split(_) => AttemptPart::Early,
+                AttemptOverlap::None | AttemptOverlap::Whole => AttemptPart::Whole,
+                AttemptOverlap::Split(_) => AttemptPart::Early,
             },
             commit_sent,
         });
@@ -173,13 +173,13 @@ fn find_placement(
     earlier: EarlierUnits,
     units: &CommitCoordinator,
     rules: &DispatchRules<'_>,
-) -> Option<Placement> {
+) -> Option<UnitPlacement> {
     let unit = &entry.unit;
     if unit.mapping_error().is_some() || entry.lacks_pieces() || waits_for_peer(rules.lanes, unit) {
         return None;
     }
     if earlier == EarlierUnits::None || entry.must_run_in_order() {
-        return Some(Placement {
+        return Some(UnitPlacement {
             predecessors: earlier,
             may_split: false,
         });
@@ -192,7 +192,7 @@ fn find_placement(
             break;
         }
     }
-    Some(Placement {
+    Some(UnitPlacement {
         predecessors,
         may_split: entry.late.is_some() && !edges.iter().any(|edge| edge.delays_all()),
     })

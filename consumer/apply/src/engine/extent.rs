@@ -45,7 +45,7 @@ pub(super) struct SentPieces {
 impl SentPieces {
     /// Starts counting for a new attempt, with the pieces that the unit has so far.
     pub(super) fn start(&mut self, unit: &Unit) {
-        let pieces = unit.transactions.iter().flat_map(|one| &one.pieces);
+        let pieces = unit.pieces();
         self.consumed = pieces.fold(Extent::default(), |sum, piece| sum.plus(Extent::of(piece)));
         self.queue.clear();
     }

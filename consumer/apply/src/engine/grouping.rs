@@ -78,9 +78,10 @@ impl Engine {
         if self.window.is_empty() || units.newest().is_some_and(UnitEntry::is_open) {
             return None;
         }
-        let mut limits = self.choose_limits(now_ms, pool);
+        let paced_max = self.pool_size.pace.limit_unit(pool);
+        let mut limits = self.choose_limits(now_ms, pool.workers, paced_max);
         let room = match pool.workers {
-            1 => self.count_serial_room(pool),
+            1 => self.count_serial_room(paced_max),
             _ => self.count_parallel_room(limits),
         };
         let held_from = self.lanes.held_from();
@@ -123,16 +124,16 @@ impl Engine {
         }
     }
 
-    fn choose_limits(&self, now_ms: u64, pool: PoolState) -> GroupLimits {
+    fn choose_limits(&self, now_ms: u64, workers: usize, paced_max: usize) -> GroupLimits {
         let (sizer, pace) = (&self.unit_sizer, &self.pool_size.pace);
         let mut limits = self.config.group;
         if sizer.refuses_groups || now_ms < sizer.ungrouped_until_ms {
             limits.transactions_max = 1;
         }
-        limits.transactions_max = limits.transactions_max.min(pace.limit_unit(pool));
+        limits.transactions_max = limits.transactions_max.min(paced_max);
         if !self.pool_size.is_distant {
             // Many tables need larger units. Each worker must still have room for two of them.
-            let worker_bytes = self.config.buffer_bytes_max / pool.workers;
+            let worker_bytes = self.config.buffer_bytes_max / workers;
             let room_bytes = worker_bytes.min(self.config.in_flight.bytes_max) / 2;
             let enlarged = pace.last_work().measure_sharing_bytes().min(room_bytes);
             limits.bytes_max = limits.bytes_max.max(enlarged);
@@ -141,15 +142,14 @@ impl Engine {
     }
 
     /// How many more units a single worker can take. It cannot run one past an unsent one.
-    fn count_serial_room(&self, pool: PoolState) -> usize {
+    fn count_serial_room(&self, paced_max: usize) -> usize {
         let units = &self.coordinator;
-        let group = self.pool_size.pace.limit_unit(pool);
         let factor = if self.pool_size.is_distant {
             DISTANT_FACTOR
         } else {
             1
         };
-        let queued_max = factor * QUEUED_MAX.min(group.saturating_mul(2));
+        let queued_max = factor * QUEUED_MAX.min(paced_max.saturating_mul(2));
         let has_enough = units.len() > factor && units.count_transactions() >= queued_max;
         if has_enough || units.count_sent() < units.len() {
             return 0;

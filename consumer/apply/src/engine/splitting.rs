@@ -22,8 +22,7 @@ pub(super) fn may_reorder(unit: &Unit) -> bool {
             || mapped.handling().is_some_and(|one| one.guards_groups)
     };
     let (mut ids, mut oids, mut names) = (HashSet::new(), HashSet::new(), HashSet::new());
-    let targets = unit.pieces().flat_map(|piece| piece.targets()).flatten();
-    let mut mappings = targets.filter(|mapped| ids.insert(mapped.id()));
+    let mut mappings = unit.mappings().filter(|mapped| ids.insert(mapped.id()));
     unit.transactions.iter().all(|one| one.gid.is_none())
         && mappings.all(|mapped| {
             let relation = mapped.relation();

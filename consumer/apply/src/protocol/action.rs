@@ -28,7 +28,7 @@ pub enum Action {
         /// When the worker sends the unit's COMMIT.
         commit: Commit,
         /// Whether earlier units may still be running.
-        overlap: Overlap,
+        overlap: AttemptOverlap,
         /// Use one statement for each change, because a multi-row statement failed.
         singly: bool,
         /// If set, the worker treats unique violations as conflicts up to this commit LSN.
@@ -125,7 +125,7 @@ pub enum Action {
 
 /// How an attempt overlaps with the earlier units of its lane.
 #[derive(Clone, Debug)]
-pub enum Overlap {
+pub enum AttemptOverlap {
     /// Every earlier unit commits before the attempt begins.
     None,
     /// Earlier units may still be running, but the unit depends on none of them.

@@ -38,6 +38,13 @@ pub enum CommitTag {
     RollBack,
 }
 
+/// The times in [`Event::Committed`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnitTime {
+    pub(crate) busy_us: u64,
+    pub(crate) late_us: u64,
+}
+
 /// An input to the engine, from one of its workers or from its caller.
 #[derive(Debug)]
 pub enum Event {

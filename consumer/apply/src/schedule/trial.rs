@@ -201,7 +201,7 @@ mod tests {
     };
 
     /// A server on which at most `cores` units make progress at once.
-    struct Server {
+    struct ModelServer {
         trial: WorkerTrial,
         now_ms: u64,
         cores: usize,
@@ -209,7 +209,7 @@ mod tests {
         delay_us: f64,
     }
 
-    impl Server {
+    impl ModelServer {
         fn new(most: usize, cores: usize) -> Self {
             Self {
                 trial: WorkerTrial::new(most),
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn workers_double_while_that_raises_the_throughput() {
         for (most, cores, expected) in [(8, 1, 1), (8, 2, 2), (8, 4, 4), (8, 64, 8), (5, 64, 5)] {
-            let (workers, share) = Server::new(most, cores).run(300_000);
+            let (workers, share) = ModelServer::new(most, cores).run(300_000);
             assert_eq!(workers, expected, "{cores} cores");
             assert!(share > 0.95, "{cores} cores: {share}");
         }
@@ -254,14 +254,14 @@ mod tests {
 
     #[test]
     fn a_clear_gain_brings_all_workers_quickly() {
-        let mut server = Server::new(8, 64);
+        let mut server = ModelServer::new(8, 64);
         server.run(400);
         assert_eq!(server.trial.workers(), 8);
     }
 
     #[test]
     fn workers_that_no_longer_help_are_given_up() {
-        let mut server = Server::new(8, 64);
+        let mut server = ModelServer::new(8, 64);
         server.run(10_000);
         server.cores = 1;
         server.run(180_000);
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn a_trial_needs_a_backlog_that_has_outlasted_the_delay() {
         for (has_backlog, delay_us, expected) in [(false, 0.0, 1), (true, 5e6, 1), (true, 1e6, 8)] {
-            let mut server = Server::new(8, 64);
+            let mut server = ModelServer::new(8, 64);
             (server.has_backlog, server.delay_us) = (has_backlog, delay_us);
             server.run(4_000);
             assert_eq!(server.trial.workers(), expected, "{delay_us} µs");

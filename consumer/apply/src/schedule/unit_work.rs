@@ -25,8 +25,10 @@ pub(crate) struct UnitWork {
 impl UnitWork {
     /// `changes` includes those that arrived while the unit ran.
     pub(crate) fn measure(unit: &Unit, changes: usize, busy_us: u64) -> Self {
-        let targets = unit.pieces().flat_map(|piece| piece.targets()).flatten();
-        let tables: HashSet<u32> = targets.map(|mapped| mapped.relation().oid).collect();
+        let tables: HashSet<u32> = unit
+            .mappings()
+            .map(|mapped| mapped.relation().oid)
+            .collect();
         Self {
             transactions: unit.transactions.len(),
             changes,

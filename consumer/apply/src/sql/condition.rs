@@ -63,7 +63,7 @@ pub(crate) fn join_condition(mapped: &ColumnMap, key: &[String]) -> String {
 }
 
 /// The row is the one that [`key_scan`] sees.
-pub(crate) fn scanned_condition(mapped: &ColumnMap, key: &[String]) -> String {
+fn scanned_condition(mapped: &ColumnMap, key: &[String]) -> String {
     let scan = key_scan(mapped, key);
     format!("t.ctid = ({scan}) AND {}", recheck_key(mapped, key))
 }
@@ -184,12 +184,7 @@ pub(crate) fn equal(mapped: &ColumnMap, found: &LookupColumn, row: &str, value: 
 /// The same, for a join in which each row is to be looked up by an index: `=` alone would let the
 /// server read all of the index for each, in its order, which costs the same where it expects one
 /// row in the table (vacuumed while all rows were dead, say).
-pub(crate) fn equal_looked_up(
-    mapped: &ColumnMap,
-    found: &LookupColumn,
-    row: &str,
-    value: &str,
-) -> String {
+fn equal_looked_up(mapped: &ColumnMap, found: &LookupColumn, row: &str, value: &str) -> String {
     let (operand, operator, value) = comparison(mapped, found, row, value);
     format!("{operand} {operator} ANY (ARRAY[{value}])")
 }

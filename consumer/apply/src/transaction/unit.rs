@@ -10,7 +10,7 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Change, LinkKind, Origin};
 use walbraid_schemas::lsn::Lsn;
 
-use crate::mapping::{MappingError, Target, table_of};
+use crate::mapping::{Mapped, MappingError, Target, table_of};
 use crate::transaction::store_call::{StoreCall, StoredRecord};
 
 /// A unit of fewer changes has no joins: their counts are read before its COMMIT goes out, and a
@@ -286,6 +286,11 @@ impl Unit {
     /// The pieces of all its transactions, in order.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &Arc<Piece>> {
         self.transactions.iter().flat_map(|one| &one.pieces)
+    }
+
+    /// The mappings of its pieces' tables, with duplicates.
+    pub(crate) fn mappings(&self) -> impl Iterator<Item = &Arc<Mapped>> {
+        self.pieces().flat_map(|piece| piece.targets()).flatten()
     }
 
     /// The allowed clock skew, if the unit has several transactions and its stream resolves

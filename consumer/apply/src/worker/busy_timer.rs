@@ -1,5 +1,7 @@
 //! Measures how long the server works on a unit.
 
+use crate::protocol::event::UnitTime;
+
 /// Time spent waiting for earlier units, or for the next piece from Kafka, does not count.
 #[derive(Debug, Default)]
 pub(super) struct BusyTimer {
@@ -12,14 +14,6 @@ pub(super) struct BusyTimer {
     late_us: u64,
     /// When the COMMIT of an overlapping unit was written.
     commit_since_us: Option<u64>,
-}
-
-/// The time that the server spent on a committed unit.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct UnitTime {
-    pub(super) busy_us: u64,
-    /// The part that an overlapping unit spent on late changes and on its COMMIT.
-    pub(super) late_us: u64,
 }
 
 impl BusyTimer {

@@ -25,7 +25,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::busy_timer::UnitTime;
 use super::encoder::ChangeEncoder;
 use super::flight::UnitInFlight;
 use super::order::{Order, OrderQueue, OrderedAttempt};
@@ -36,8 +35,8 @@ use super::settings::Settings;
 use super::sink::Sink;
 use super::writer::{UnitWriter, WriteStage};
 use crate::change::failure::Failure;
-use crate::protocol::action::Overlap;
-use crate::protocol::event::{CommitTag, Event};
+use crate::protocol::action::AttemptOverlap;
+use crate::protocol::event::{CommitTag, Event, UnitTime};
 use crate::resolution::Resolved;
 use crate::schedule::commit_order::OnMissing;
 
@@ -256,7 +255,7 @@ impl Worker {
                 }
                 self.unsynced_since_us.get_or_insert(now_us);
                 let timeouts = self.peers.lock_timeouts();
-                let overlaps = !matches!(overlap, Overlap::None);
+                let overlaps = !matches!(overlap, AttemptOverlap::None);
                 self.flights
                     .push_back(UnitInFlight::new(run, &unit, overlaps, timeouts, now_us));
                 let out = &mut self.pending.output(sink);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use walbraid_schemas::Lsn;
 
-use crate::protocol::action::Overlap;
+use crate::protocol::action::AttemptOverlap;
 use crate::schedule::commit_order::Commit;
 use crate::transaction::unit::{Extension, Unit, UnitId};
 
@@ -21,7 +21,7 @@ pub enum Order {
         /// When the unit's COMMIT is sent.
         commit: Commit,
         /// Whether earlier units may still be running.
-        overlap: Overlap,
+        overlap: AttemptOverlap,
         /// Whether to use one statement for each change, instead of batches.
         singly: bool,
         /// If set, unique violations are conflicts in the units up to this commit LSN.

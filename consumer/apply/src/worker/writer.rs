@@ -21,7 +21,7 @@ use crate::change::batch::Sharing;
 use crate::change::failure::{Failure, Place};
 use crate::dependency::late::LateChanges;
 use crate::mapping::table_of;
-use crate::protocol::action::Overlap;
+use crate::protocol::action::AttemptOverlap;
 use crate::protocol::event::Event;
 use crate::schedule::commit_order::Commit;
 use crate::sql::batch_form::BatchReach;
@@ -132,7 +132,7 @@ impl UnitWriter {
         &mut self,
         unit: &Arc<Unit>,
         commit: Commit,
-        overlap: Overlap,
+        overlap: AttemptOverlap,
         singly: bool,
         lock_timeouts: u32,
         out: &mut StatementOutput<'_, impl Sink>,
@@ -148,8 +148,8 @@ impl UnitWriter {
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         self.encoder.begin_group(unit, out);
         self.split = match overlap {
-            Overlap::None | Overlap::Whole => None,
-            Overlap::Split(late) => Some(SplitUnit {
+            AttemptOverlap::None | AttemptOverlap::Whole => None,
+            AttemptOverlap::Split(late) => Some(SplitUnit {
                 unit: Arc::clone(unit),
                 late,
                 is_resumed: false,
@@ -251,8 +251,7 @@ impl UnitWriter {
         }
         if let Some(split) = self.split.as_ref().filter(|split| !split.is_resumed) {
             // A slot that is newer than the mappings would decode the changes out of order.
-            let mut targets = split.unit.pieces().flat_map(|piece| piece.targets());
-            if let Some(mapped) = targets.find_map(|target| target.as_ref().ok()) {
+            if let Some(mapped) = split.unit.mappings().next() {
                 self.encoder.check_readers(mapped, out);
             }
             self.stage = WriteStage::Split;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use walbraid_apply::change::failure::Failure;
 use walbraid_apply::engine::Config;
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::protocol::action::{Action, Overlap};
+use walbraid_apply::protocol::action::{Action, AttemptOverlap};
 use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::pace::Workers;
@@ -259,7 +259,7 @@ impl Pool {
                         commit: *commit,
                     });
                     let mut words = vec![format!("run {xid} on {}", worker.0)];
-                    if let Overlap::Split(late) = overlap {
+                    if let AttemptOverlap::Split(late) = overlap {
                         let numbers = (0..unit.change_count()).filter(|one| late.contains(*one));
                         words.push("without".to_owned());
                         words.extend(numbers.map(|number| number.to_string()));

@@ -317,7 +317,7 @@ impl Touched {
     }
 }
 
-/// What each of the transactions touches, in their order, while rows trade unique values.
+/// The keys of each transaction, in order, while rows trade unique values.
 pub(crate) fn traced(transactions: &[Transaction]) -> Vec<Touched> {
     let mut footprint = Footprint::default();
     (1..10).for_each(|oid| footprint.traded.start_waiting(SpaceId(oid)));

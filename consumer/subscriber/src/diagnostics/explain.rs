@@ -142,7 +142,7 @@ pub struct Serial {
 }
 
 impl Explained {
-    /// What the engine has counted.
+    /// Reads the engine's counts.
     pub fn of(engine: &Engine) -> Self {
         let (status, tally) = (engine.status(), engine.tally());
         let (tables, serial) = tables(tally);

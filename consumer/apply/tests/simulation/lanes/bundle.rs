@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use walbraid_apply::engine::{Engine, OTHER_SESSION};
-use walbraid_apply::protocol::action::{Action, Overlap, TakeOver};
+use walbraid_apply::protocol::action::{Action, AttemptOverlap, TakeOver};
 use walbraid_apply::protocol::event::{Event, Stored};
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::record::Record;
@@ -206,7 +206,7 @@ impl Bundle {
                     run,
                     unit: Unit::clone(&unit),
                     commit,
-                    awaits_resume: matches!(overlap, Overlap::Split(_)),
+                    awaits_resume: matches!(overlap, AttemptOverlap::Split(_)),
                     counted: None,
                     may_commit: false,
                 };

@@ -81,7 +81,7 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// What the engine has counted.
+    /// Reads the engine's counts, and the workers' slow tables.
     pub fn of(engine: &Engine, workers: &Peers) -> Self {
         let slow_tables = workers.list_slow_tables().into_iter().map(|one| SlowTable {
             table: one.table,
