@@ -288,9 +288,11 @@ impl Unit {
         self.transactions.iter().flat_map(|one| &one.pieces)
     }
 
-    /// The mappings of its pieces' tables, with duplicates.
+    /// The mappings of its pieces' tables, with duplicates. Excluded tables have only placeholders,
+    /// which are left out.
     pub(crate) fn mappings(&self) -> impl Iterator<Item = &Arc<Mapped>> {
-        self.pieces().flat_map(|piece| piece.targets()).flatten()
+        let all = self.pieces().flat_map(|piece| piece.targets()).flatten();
+        all.filter(|mapped| !mapped.is_excluded())
     }
 
     /// The allowed clock skew, if the unit has several transactions and its stream resolves

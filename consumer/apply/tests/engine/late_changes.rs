@@ -1,6 +1,9 @@
 //! A unit that conflicts starts at once, and only its late changes wait.
 
+use std::sync::Arc;
+
 use walbraid_apply::engine::Config;
+use walbraid_apply::mapping::Mapped;
 use walbraid_apply::schedule::pace::Workers;
 use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_schemas::Change;
@@ -58,6 +61,17 @@ fn a_unit_waits_as_a_whole_if_it_is_short_or_a_slot_reads_its_changes() {
         pool.updates(&[1]);
         are(&pool.updates(&[2, 1]), &[expected]);
     }
+}
+
+#[test]
+fn excluded_tables_do_not_keep_a_unit_whole() {
+    let mut pool = Pool::new(2);
+    for name in ["log", "cache"] {
+        let excluded = Mapped::excluded(&tables::table(name, &["id"]));
+        pool.named.push(Ok(Arc::new(excluded)));
+    }
+    pool.updates(&[1]);
+    are(&pool.updates(&[2, 1]), &["run 2 on 1 without 1"]);
 }
 
 #[test]

@@ -39,6 +39,8 @@ pub(crate) struct Pool {
     pub(crate) target: Target,
     /// Another table, of the same columns.
     other: Target,
+    /// Further tables that each record names, but does not change.
+    pub(crate) named: Vec<Target>,
     runs: Vec<Run>,
     called_back: Option<Run>,
     /// When the engine wants to be stepped.
@@ -76,6 +78,7 @@ impl Pool {
             target: target.map(Arc::new).map_err(Arc::new),
             other: other(),
             table,
+            named: Vec::new(),
             runs: Vec::new(),
             called_back: None,
             alarm: None,
@@ -116,7 +119,8 @@ impl Pool {
         let mut part = part(end, 0, true);
         part.xid = self.transactions;
         part.changes = changes;
-        let targets = vec![self.target.clone()];
+        let targets = [std::slice::from_ref(&self.target), &self.named].concat();
+        part.tables = vec![part.tables[0]; targets.len()];
         let actions = self
             .lane
             .record(1, end, previous, Body::Part(part), targets);
