@@ -39,6 +39,19 @@ const IS_PREFIX: &str = "
         AND (SELECT count(*) FROM mail WHERE address BETWEEN 1 AND 50) = 50
     FROM clock";
 
+const CREATE_SLOT: &str = "
+    SELECT pg_create_logical_replication_slot(
+        current_database() || '_reader', 'test_decoding', temporary => true)";
+
+/// Each transaction updates the clock right before it inserts its entry. NULL without any entry.
+const IS_DECODED_IN_ORDER: &str = "
+    SELECT bool_and(before LIKE 'table public.clock:%' IS TRUE) FROM (
+        SELECT data, lag(data) OVER (ORDER BY place) AS before
+        FROM pg_logical_slot_get_changes(current_database() || '_reader', NULL, NULL)
+            WITH ORDINALITY AS change (lsn, xid, data, place)
+        WHERE data LIKE 'table public.%') pairs
+    WHERE data LIKE 'table public.entry:%'";
+
 fn build_load(seed: u64) -> String {
     let mut random = StdRng::seed_from_u64(seed);
     let mut addresses = Vec::from_iter(0..=50);
@@ -127,9 +140,7 @@ async fn a_hot_row_delays_only_its_own_changes_unless_a_slot_reads_them() {
         let mut pipeline = write_backlog(&bed, 1).await;
         let subscriber = bed.subscriber().await;
         if has_slot {
-            let create = "SELECT pg_create_logical_replication_slot(
-                              current_database() || '_reader', 'test_decoding', temporary => true)";
-            subscriber.run(create).await;
+            subscriber.run(CREATE_SLOT).await;
         }
         pipeline.start_consumer();
         await_transaction(&bed, TRANSACTIONS).await;
@@ -138,16 +149,33 @@ async fn a_hot_row_delays_only_its_own_changes_unless_a_slot_reads_them() {
         let late_share = lane["changes"]["late_share"].as_f64().unwrap();
         assert!((0.25..0.5).contains(&late_share), "{lane}");
         if has_slot {
-            let overtaken = "
-                SELECT count(*) FROM (
-                    SELECT data, lag(data) OVER (ORDER BY place) AS before
-                    FROM pg_logical_slot_get_changes(current_database() || '_reader', NULL, NULL)
-                        WITH ORDINALITY AS change (lsn, xid, data, place)
-                    WHERE data LIKE 'table public.%') pairs
-                WHERE data LIKE 'table public.entry:%' AND before NOT LIKE 'table public.clock:%'";
-            assert_eq!(subscriber.value(overtaken).await, "0");
+            assert_eq!(subscriber.value(IS_DECODED_IN_ORDER).await, "t");
         }
         let serial_share = lane["serial_time_share"].as_f64().unwrap();
         assert_eq!(serial_share > 0.9, has_slot, "{lane}");
     }
+}
+
+#[tokio::test]
+async fn a_slot_that_appears_among_split_units_reads_the_changes_in_order() {
+    let bed = Bed::new().await;
+    let mut pipeline = write_backlog(&bed, 1).await;
+    let subscriber = bed.subscriber().await;
+    let set_stall = async |seconds: f32| {
+        let sql = format!(
+            "CREATE OR REPLACE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS
+                 'BEGIN PERFORM pg_sleep({seconds}); RETURN NULL; END'"
+        );
+        subscriber.run(&sql).await;
+    };
+    // The backlog must outlast the slot's creation.
+    set_stall(0.02).await;
+    pipeline.start_consumer();
+    await_transaction(&bed, TRANSACTIONS / 10).await;
+    subscriber.run(CREATE_SLOT).await;
+    set_stall(0.0).await;
+    await_transaction(&bed, TRANSACTIONS).await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+    assert_eq!(subscriber.value(IS_DECODED_IN_ORDER).await, "t");
 }
