@@ -119,13 +119,18 @@ impl Topic {
 
     /// Changes one of its settings.
     pub async fn configure(&self, key: &str, value: &str) {
-        let change = AlterConfig::new(ResourceSpecifier::Topic(&self.name)).set(key, value);
-        let done = self
-            .admin()
-            .alter_configs([&change], &AdminOptions::new())
-            .await
-            .unwrap();
+        let (admin, options) = (self.admin(), AdminOptions::new());
+        let resource = ResourceSpecifier::Topic(&self.name);
+        let change = AlterConfig::new(resource).set(key, value);
+        let done = admin.alter_configs([&change], &options).await.unwrap();
         done.into_iter().for_each(|each| drop(each.unwrap()));
+        // The broker reports the former value for a moment after the controller has changed it.
+        until("the broker has the setting", PATIENCE, async || {
+            let mut found = admin.describe_configs([&resource], &options).await.unwrap();
+            let settings = found.remove(0).unwrap();
+            (settings.get(key)?.value.as_deref() == Some(value)).then_some(())
+        })
+        .await;
     }
 
     /// Whether it is there.
