@@ -272,6 +272,8 @@ mod long {
         let is_writing = async || (table.written(1).await > before + 100).then_some(());
         until("the transaction is being written", PATIENCE, is_writing).await;
         exporter.pause();
+        // Most of the three seconds before the split pass here, so little is written meanwhile.
+        moment(Duration::from_millis(2_500)).await;
         let reader = CommittedReader::open(&table);
         let is_split = async || {
             moment(Duration::from_millis(200)).await;
