@@ -1,7 +1,7 @@
 //! One tenant is cut over while the others write, and a drain does not wait for timers.
 
 mod long {
-    use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::session::Session;
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -22,6 +22,27 @@ mod long {
         let prepare = format!("{OTHER_TENANT}; SELECT pg_sleep(0.05); PREPARE TRANSACTION '{gid}'");
         session.run(&prepare).await;
         session.run(&format!("COMMIT PREPARED '{gid}'")).await;
+    }
+
+    /// Runs `commit` while a cutover waits for its transaction. Returns the cutover's refusal.
+    async fn commit_during_cutover(
+        pipeline: &Pipeline,
+        publisher: &Session,
+        writer: &Session,
+        commit: &str,
+    ) -> String {
+        until("the last cutover's session ends", PATIENCE, async || {
+            (!publisher.holds(IS_WATCHING).await).then_some(())
+        })
+        .await;
+        let (outcome, ()) = tokio::join!(pipeline.run(&CUTOVER), async {
+            until("cutover waits for the transaction", PATIENCE, async || {
+                publisher.holds(IS_WATCHING).await.then_some(())
+            })
+            .await;
+            writer.run(commit).await;
+        });
+        outcome.expect(8).stdout
     }
 
     #[tokio::test]
@@ -48,7 +69,8 @@ mod long {
         pipeline.catch_up().await;
 
         other.run(OTHER_TENANT).await;
-        let impatient = [&CUTOVER[..], &["--timeout", "1"]].concat();
+        // The limit also applies to the drain and the comparison, which must succeed.
+        let impatient = [&CUTOVER[..], &["--timeout", "5"]].concat();
         let refusal = pipeline.run(&impatient).await.expect(8).stdout;
         let pid = other.value("SELECT pg_backend_pid()").await;
         assert_has(&refusal, &[&format!("pid {pid} "), "did not end in time"]);
@@ -67,14 +89,8 @@ mod long {
             publisher
                 .run("CREATE SEQUENCE other.used; SELECT nextval('other.used')")
                 .await;
-            let (outcome, ()) = tokio::join!(pipeline.run(&CUTOVER), async {
-                until("cutover waits for the transaction", PATIENCE, async || {
-                    publisher.holds(IS_WATCHING).await.then_some(())
-                })
-                .await;
-                other.run(&format!("COMMIT PREPARED '{gid}'")).await;
-            });
-            let report = outcome.expect(8).stdout;
+            let commit = format!("COMMIT PREPARED '{gid}'");
+            let report = commit_during_cutover(&pipeline, &publisher, &other, &commit).await;
             assert_eq!(report.contains("still takes writes"), is_write, "{report}");
             publisher.run("DROP SEQUENCE other.used").await;
         }
@@ -82,14 +98,8 @@ mod long {
         other
             .run("BEGIN; INSERT INTO orders (tenant) VALUES (1)")
             .await;
-        let (outcome, ()) = tokio::join!(pipeline.run(&CUTOVER), async {
-            until("cutover waits for the transaction", PATIENCE, async || {
-                publisher.holds(IS_WATCHING).await.then_some(())
-            })
-            .await;
-            other.run("COMMIT").await;
-        });
-        assert_has(&outcome.expect(8).stdout, &["changed public.orders"]);
+        let report = commit_during_cutover(&pipeline, &publisher, &other, "COMMIT").await;
+        assert_has(&report, &["changed public.orders"]);
 
         let is_done = std::cell::Cell::new(false);
         let cut_over = async {
