@@ -5,3 +5,9 @@ are remembered), `ports`, `processes`, `packages` (Debian's), `binaries` (the se
 `certificates`, one file for each kind of server, and `control`, which puts them together. The
 production site is a stack with other servers: Patroni pairs, three brokers and their monitoring.
 """
+
+import sys
+
+if sys.version_info < (3, 14):
+    sys.exit(f"The scripts need Python 3.14 or later, but {sys.executable} is older. "
+             "Put a newer python3 first on PATH.")

@@ -18,7 +18,7 @@ class MachineTime:
     busy_s: float
     idle_s: float
 
-    def __sub__(self, earlier: "MachineTime") -> "MachineTime":
+    def __sub__(self, earlier: MachineTime) -> MachineTime:
         return MachineTime(self.busy_s - earlier.busy_s, self.idle_s - earlier.idle_s)
 
 

@@ -334,7 +334,7 @@ class Runner:
                 return overdue
         return None
 
-    def _follow(self, job: Job, process: "subprocess.Popen[str]") -> Outcome:
+    def _follow(self, job: Job, process: subprocess.Popen[str]) -> Outcome:
         """Prints each test's result at once, and the other output of a failed job at its end."""
         output = JobOutput(job, time.monotonic())
         has_ended = threading.Event()
@@ -372,7 +372,7 @@ class Runner:
             print(f"\n== {executable.layer}: {outcome.job.label}\n{text.strip()}\n", flush=True)
 
 
-def _start(job: Job, environment: dict[str, str]) -> "subprocess.Popen[str]":
+def _start(job: Job, environment: dict[str, str]) -> subprocess.Popen[str]:
     executable = job.executable
     nice = ["nice", "-n", str(LOW_PRIORITY)] if executable.only_computes else []
     # With one thread, libtest prints a test's name before the test, and other output can split the

@@ -133,7 +133,7 @@ class Cluster:
             node.home.mkdir(parents=True)
             ports.choose(node)
 
-    def launch(self, number: int, overrides: str) -> "subprocess.Popen[bytes]":
+    def launch(self, number: int, overrides: str) -> subprocess.Popen[bytes]:
         node, brokers = self.nodes[number], len(self.nodes)
         voters = ",".join(f"{index}@127.0.0.1:{voter.ports['kafka_controller']}"
                           for index, voter in enumerate(self.nodes))
