@@ -1,7 +1,7 @@
 # The image of walbraid, run by a user who owns nothing. Build it from the root of the repository:
 #
 #   docker build --file compose/Dockerfile --tag walbraid .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && \
     apt-get install -y --no-install-recommends g++ gcc libssl-dev make pkg-config zlib1g-dev && \
     rm -rf /var/lib/apt/lists/*

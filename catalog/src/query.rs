@@ -65,8 +65,8 @@ pub(crate) fn restrict_to_list(query: &str) -> String {
 
 /// The map of an array in which names and values alternate. A NULL value is left out.
 pub fn pair_values(values: &[Option<&str>]) -> BTreeMap<String, String> {
-    let pair = |pair: &[Option<&str>]| Some((pair[0]?.to_owned(), pair[1]?.to_owned()));
-    values.chunks_exact(2).filter_map(pair).collect()
+    let pair = |&[name, value]: &[Option<&str>; 2]| Some((name?.to_owned(), value?.to_owned()));
+    values.as_chunks().0.iter().filter_map(pair).collect()
 }
 
 impl CatalogObject {

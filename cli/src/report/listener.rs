@@ -8,7 +8,6 @@
 //! replaces the oldest one, so that clients that stall cannot block the others.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +122,7 @@ impl HttpListener {
 async fn connection(stream: TcpStream, page: Arc<StatusPage>) {
     let service = service_fn(move |request: Request<Incoming>| {
         let response = respond(request.method(), request.uri().path(), &page);
-        async move { Ok::<_, Infallible>(response) }
+        async move { Ok::<_, !>(response) }
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -12,7 +12,6 @@
 //!    terminated and waits until the table is ready.
 //! 5. *A process freezes.* The server finishes its statement, and then ends the idle session.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,7 +84,7 @@ impl IndexBuilder {
     }
 
     /// Works whenever it is woken. It may be dropped at any point.
-    pub(crate) async fn run(&self) -> Infallible {
+    pub(crate) async fn run(&self) -> ! {
         let mut retry = Retry::new("building indexes");
         loop {
             self.wake.notified().await;
@@ -166,7 +165,7 @@ impl IndexBuilder {
     }
 
     /// Supervises this process's own build until the subscriber is lost.
-    async fn watch(&self, control: &Sql, id: i32) -> Result<Infallible, Failure> {
+    async fn watch(&self, control: &Sql, id: i32) -> Result<!, Failure> {
         loop {
             sleep(POLL).await;
             if self

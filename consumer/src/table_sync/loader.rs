@@ -41,7 +41,6 @@ mod sessions;
 mod store;
 mod table;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +58,7 @@ use walbraid_reader::error::{Failure, Retry, in_time};
 const BLOCKED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Works whenever `wake` is notified. It may be dropped at any point.
-pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible {
+pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> ! {
     let context = Arc::new(context);
     tokio::select! {
         never = load_copies(&context, &wake) => never,
@@ -67,7 +66,7 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
     }
 }
 
-async fn load_copies(context: &Arc<LoaderContext>, wake: &Notify) -> Infallible {
+async fn load_copies(context: &Arc<LoaderContext>, wake: &Notify) -> ! {
     let mut retry = Retry::new("copying tables");
     let mut is_first = true;
     let mut failed_ddl = FailedDdlRetry::default();

@@ -6,7 +6,6 @@
 mod conflicts;
 pub mod ddl;
 mod dependence;
-pub mod label;
 mod sequences;
 pub mod table_sync;
 

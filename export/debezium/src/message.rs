@@ -1,7 +1,5 @@
 //! Debezium's events for logical messages.
 
-use std::convert::Infallible;
-
 use crate::buffer::{EventBuffer, EventEntry};
 use crate::change::EventSource;
 use crate::envelope::{SourceEncoder, block_schema, source_schema};
@@ -80,7 +78,7 @@ impl MessageEncoder {
         out: &mut EventBuffer,
     ) {
         let (bytes, buffer) = (&mut out.bytes, &mut out.scratch.converted);
-        let Ok(key) = self.key_frame.write_record::<Infallible>(bytes, |writer| {
+        let Ok(key) = self.key_frame.write_record::<!>(bytes, |writer| {
             writer.begin_struct();
             writer
                 .begin_field("prefix")
@@ -89,34 +87,32 @@ impl MessageEncoder {
             writer.end_struct();
             Ok(())
         });
-        let Ok(value) = self
-            .value_frame
-            .write_record::<Infallible>(bytes, |writer| {
-                writer.begin_struct();
-                writer.begin_field("op").write_string(b"m");
-                writer
-                    .begin_field("ts_ms")
-                    .write_optional_int(Some(source.now_us.div_euclid(1000)));
-                self.source
-                    .write_source(("", ""), source, writer.begin_field("source"), buffer);
-                writer.begin_field("transaction");
-                match transaction.map(|counts| counts.read_order(Self::COLLECTION)) {
-                    Some(order) => order.write_block(source, writer.mark_present(Optional), buffer),
-                    None => writer.write_null(Optional),
-                }
-                writer.begin_field("message").begin_struct();
-                writer
-                    .begin_field("prefix")
-                    .mark_present(Optional)
-                    .write_string(prefix.as_bytes());
-                writer
-                    .begin_field("content")
-                    .mark_present(Optional)
-                    .write_binary(content, self.binary);
-                writer.end_struct();
-                writer.end_struct();
-                Ok(())
-            });
+        let Ok(value) = self.value_frame.write_record::<!>(bytes, |writer| {
+            writer.begin_struct();
+            writer.begin_field("op").write_string(b"m");
+            writer
+                .begin_field("ts_ms")
+                .write_optional_int(Some(source.now_us.div_euclid(1000)));
+            self.source
+                .write_source(("", ""), source, writer.begin_field("source"), buffer);
+            writer.begin_field("transaction");
+            match transaction.map(|counts| counts.read_order(Self::COLLECTION)) {
+                Some(order) => order.write_block(source, writer.mark_present(Optional), buffer),
+                None => writer.write_null(Optional),
+            }
+            writer.begin_field("message").begin_struct();
+            writer
+                .begin_field("prefix")
+                .mark_present(Optional)
+                .write_string(prefix.as_bytes());
+            writer
+                .begin_field("content")
+                .mark_present(Optional)
+                .write_binary(content, self.binary);
+            writer.end_struct();
+            writer.end_struct();
+            Ok(())
+        });
         out.entries.push(EventEntry {
             key: Some(key),
             value: Some(value),

@@ -1,7 +1,6 @@
 //! Transaction metadata: BEGIN and END events, and each event's `transaction` block.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 use walbraid_schemas::Lsn;
 
@@ -135,17 +134,15 @@ impl TransactionEncoder {
         write_counts: impl FnOnce(&mut ValueWriter<'_>),
     ) {
         let id = format_id(source.xid, lsn, &mut out.scratch.converted);
-        let Ok(key) = self
-            .key_frame
-            .write_record::<Infallible>(&mut out.bytes, |writer| {
-                writer.begin_struct();
-                writer.begin_field("id").write_string(id);
-                writer.end_struct();
-                Ok(())
-            });
+        let Ok(key) = self.key_frame.write_record::<!>(&mut out.bytes, |writer| {
+            writer.begin_struct();
+            writer.begin_field("id").write_string(id);
+            writer.end_struct();
+            Ok(())
+        });
         let Ok(value) = self
             .value_frame
-            .write_record::<Infallible>(&mut out.bytes, |writer| {
+            .write_record::<!>(&mut out.bytes, |writer| {
                 writer.begin_struct();
                 writer.begin_field("status").write_string(status.as_bytes());
                 writer.begin_field("id").write_string(id);

@@ -4,7 +4,6 @@
 //! position does not move during a large transaction or a table copy, so the exporter then writes
 //! activity records. Being alive is no activity: a copy that cannot start is a stall.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -24,7 +23,7 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps `quiet_seconds` current, and writes the activity records. `writes` changes while a long
 /// Kafka transaction grows.
-pub(super) async fn report_activity(context: &SessionContext, writes: &AtomicU64) -> Infallible {
+pub(super) async fn report_activity(context: &SessionContext, writes: &AtomicU64) -> ! {
     let metrics = &context.metrics;
     let (mut copies, mut copies_read_at) = (CopyActivity::default(), Instant::now());
     let (mut position, mut work) = Default::default();

@@ -1,6 +1,5 @@
 //! Runs one session after another while the exporter owns the state topic's partition.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -148,7 +147,7 @@ impl SessionRunner<'_, '_> {
     }
 
     /// Looks for the signs that a running session works.
-    async fn follow_session(&mut self, producer: &TransactionalProducer) -> Infallible {
+    async fn follow_session(&mut self, producer: &TransactionalProducer) -> ! {
         let (began, mut records) = (Instant::now(), 0);
         loop {
             sleep(SESSION_POLL).await;

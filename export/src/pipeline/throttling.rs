@@ -1,6 +1,5 @@
 //! Tells the log and `status` that a quota of Kafka slows the export.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use crate::config::ExportConfig;
@@ -10,7 +9,7 @@ use crate::state_topic::write_records;
 const RECORD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Logs the start of each period of throttling, and keeps its record current.
-pub(super) async fn report_throttling(config: &ExportConfig, watch: &ThrottleWatch) -> Infallible {
+pub(super) async fn report_throttling(config: &ExportConfig, watch: &ThrottleWatch) -> ! {
     let mut reported = None;
     loop {
         tokio::time::sleep(RECORD_INTERVAL).await;

@@ -4,7 +4,6 @@
 //! failover could discard transactions that are in the copy, and the chain would not show it.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +75,7 @@ fn pause_after(error: &Error) -> Duration {
     }
 }
 
-async fn serve(context: &Arc<CopierContext>) -> Result<Infallible, Error> {
+async fn serve(context: &Arc<CopierContext>) -> Result<!, Error> {
     let watch = context.topics.watch()?;
     while let Err(error) = watch.check().await {
         sleep(pause_after(&error)).await;

@@ -129,6 +129,8 @@ fn graph() -> Graph {
     let output = Command::new(env!("CARGO"))
         .current_dir(root())
         .args(["metadata", "--format-version", "1", "--locked"])
+        // Some libraries have other dependencies for WebAssembly.
+        .args(["--filter-platform", "host-tuple"])
         .output()
         .unwrap();
     assert!(

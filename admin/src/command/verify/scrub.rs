@@ -12,7 +12,6 @@ mod slice;
 mod table;
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -48,7 +47,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Compares rows until the future is dropped. `consumer.scrub_percent` must be above zero.
-pub async fn scrub_rows(config: &Config, show: impl Fn(&ScrubReport, &[Mark])) -> Infallible {
+pub async fn scrub_rows(config: &Config, show: impl Fn(&ScrubReport, &[Mark])) -> ! {
     let mut monitor = ScrubMonitor {
         config,
         memory: ScrubMemory::default(),

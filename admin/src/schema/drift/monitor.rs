@@ -6,7 +6,6 @@
 //! several such passes. No session is held between rounds.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -52,7 +51,7 @@ WHERE typtype = 'c' AND replace(nspname, '"', '') = $1 AND replace(typname, '"',
     AND deptype = 'n' AND classid IN ('pg_class'::regclass, 'pg_type'::regclass) LIMIT 1"#;
 
 /// Watches for drift until the future is dropped. `show_count` gets the number of drifted objects.
-pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
+pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> ! {
     let interval = Duration::from_millis(config.consumer.replication.drift_interval_ms);
     let mut monitor = DriftMonitor {
         config,

@@ -1,6 +1,5 @@
 //! Runs the drift monitor and the scrub beside the consumer.
 
-use std::convert::Infallible;
 use std::future::Future;
 
 use prometheus_client::metrics::gauge::Gauge;
@@ -54,7 +53,7 @@ pub(super) async fn watch_beside<T>(
 /// A monitor has its own thread, because it can compute for seconds.
 fn spawn_monitor(
     stop: CancellationToken,
-    watch: impl AsyncFnOnce() -> Infallible + Send + 'static,
+    watch: impl AsyncFnOnce() -> ! + Send + 'static,
 ) -> JoinHandle<()> {
     let runtime = Handle::current();
     tokio::task::spawn_blocking(move || {

@@ -1,5 +1,6 @@
 //! The metrics of `status --listen`, named `walbraid_stream_…`.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::metrics::family::Family;
@@ -9,12 +10,11 @@ use walbraid_admin::command::status::health::StreamHealth;
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::retention::RetentionReport;
 use walbraid_admin::command::status::verdict::StreamVerdict;
-use walbraid_subscriber::metrics::label::LabelText;
 
 use crate::report::scrub::ScrubMetrics;
 
 type StageLabels = [(&'static str, &'static str); 1];
-type ReaderLabels = [(&'static str, LabelText); 1];
+type ReaderLabels = [(&'static str, Arc<str>); 1];
 
 /// The verdict and the lags of the last report.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl StreamMetrics {
     fn update_retention(&self, retention: Option<&RetentionReport>) {
         self.retention_used_ratio.clear();
         for (name, ratio) in retention.map_or_else(Vec::new, RetentionReport::list_ratios) {
-            let labels = [("reader", LabelText::from(name))];
+            let labels = [("reader", Arc::<str>::from(name))];
             if let Some(ratio) = ratio {
                 self.retention_used_ratio.get_or_create(&labels).set(ratio);
             }

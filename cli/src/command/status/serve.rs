@@ -4,7 +4,6 @@
 //! the state at an interval. Another compares the schemas, which reads both catalogs completely:
 //! it runs only after a visit, and pauses for several times as long as it took.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +71,7 @@ async fn follow_state(
     metrics: &StreamMetrics,
     interval: Duration,
     max_lag: Option<Duration>,
-) -> Infallible {
+) -> ! {
     let fallback = DriftFallback::default();
     loop {
         let mut report = read_report(config, true).await;
@@ -91,10 +90,10 @@ async fn follow_state(
     }
 }
 
-async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration) -> Infallible {
+async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration) -> ! {
     if !(config.sides.publisher && config.sides.subscriber) {
         board.publish_schemas(view::of_schemas(Err("this needs the URLs of both servers")));
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let mut watcher = DifferenceWatcher::default();
     let mut earlier = Duration::ZERO;

@@ -3,7 +3,6 @@
 //! Both topics have the publisher's names, which do not leave this module.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ const BATCH_TABLES_MAX: usize = 256;
 const INVENTORY_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Asks the producer for a whole inventory each time that lane 0 has missed a part of one.
-pub(super) async fn request_inventories(context: &LoaderContext) -> Infallible {
+pub(super) async fn request_inventories(context: &LoaderContext) -> ! {
     loop {
         context.inventory_gap.notified().await;
         while let Err(failure) = Box::pin(request_inventory(context)).await {

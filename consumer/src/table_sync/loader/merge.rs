@@ -200,7 +200,7 @@ impl CopyMerge {
             .or((found.is_rewritten && keeps_newer && !self.is_addition).then_some(REWRITTEN));
         mark(session, context, row, doubt).await?;
 
-        let kept_since = Some(self.newer_since).filter(|_| keeps_newer);
+        let kept_since = keeps_newer.then_some(self.newer_since);
         let replaces = row.reason != Reason::Initial;
         let replaced = table.select_replaced(self.is_addition, kept_since, replaces);
         // A published table without a replica identity refuses even a DELETE of no rows.

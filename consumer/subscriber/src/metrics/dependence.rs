@@ -8,6 +8,7 @@ mod tables;
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
+use std::sync::Arc;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -21,7 +22,6 @@ use walbraid_schemas::metric_set;
 use self::cross_lane::CrossLaneFamilies;
 use self::tables::{SeriesLabels, TableSeries};
 use super::LaneLabels;
-use super::label::LabelText;
 
 /// A lane and what was found of a transaction.
 #[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
@@ -36,7 +36,7 @@ struct DependenceLabels {
 struct KeyLabels {
     stream: String,
     lane: u32,
-    key: LabelText,
+    key: Arc<str>,
 }
 
 /// A lane, a table and why it was serial.
@@ -44,7 +44,7 @@ struct KeyLabels {
 struct SerialLabels {
     stream: String,
     lane: u32,
-    table: LabelText,
+    table: Arc<str>,
     reason: &'static str,
 }
 

@@ -1,5 +1,6 @@
 //! The progress of table copies, by table.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -7,20 +8,18 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use walbraid_schemas::metric_set;
 
-use super::label::LabelText;
-
 /// A stream and a table. The series of a table share the texts.
 #[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
 struct CopyLabels {
-    stream: LabelText,
-    table: LabelText,
+    stream: Arc<str>,
+    table: Arc<str>,
 }
 
 /// The same, and the state of the table's copy.
 #[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
 struct CopyStateLabels {
-    stream: LabelText,
-    table: LabelText,
+    stream: Arc<str>,
+    table: Arc<str>,
     state: &'static str,
 }
 
@@ -56,7 +55,7 @@ impl CopyMetrics {
         for family in [&self.rows, &self.bytes, &self.seconds_left, &self.failures] {
             family.clear();
         }
-        let stream = LabelText::from(stream);
+        let stream = Arc::<str>::from(stream);
         for sample in samples {
             let labels = CopyLabels {
                 stream: stream.clone(),

@@ -3,7 +3,6 @@
 //! As in Debezium, every field is optional, and members that are null or an empty array get none.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 
 use super::RecordPart;
 use crate::names::field_name;
@@ -63,7 +62,7 @@ pub(super) fn expand_json(
 /// An optional string.
 pub(super) fn encode_text(text: &str, settings: &EventSettings) -> RecordPart {
     let frame = RecordFrame::new(&ConnectType::String.optional(), settings.into());
-    let Ok(part) = RecordPart::encode::<Infallible>(&frame, |writer| {
+    let Ok(part) = RecordPart::encode::<!>(&frame, |writer| {
         writer.mark_present(Optional).write_string(text.as_bytes());
         Ok(())
     });

@@ -8,7 +8,6 @@
 //! The claim's polls accept only the primary that it started with. The guard therefore also ends
 //! the claim when that server is lost, as a walsender on it would.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -173,7 +172,7 @@ impl TimelineChecker {
 }
 
 /// Fails when the primary is lost, or its address leads to another server.
-async fn watch_primary(publisher: &Publisher, server: ServerInstance) -> Result<Infallible, Error> {
+async fn watch_primary(publisher: &Publisher, server: ServerInstance) -> Result<!, Error> {
     let sql = connect::sql(publisher).await?;
     while ServerInstance::read(&sql).await? == server {
         sleep(PRIMARY_POLL).await;

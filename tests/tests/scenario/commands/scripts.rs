@@ -44,7 +44,10 @@ fn assert_refused(folder: &TempDir, demo: &mut Command, words: &str) {
 
 /// Python with the scripts' modules.
 fn python(arguments: &[&str], variables: &[(&str, &OsStr)]) -> Output {
-    let mut command = Command::new("python3");
+    // `variables` may have a PATH that leads to an older Python.
+    let ask = ["-c", "import sys; print(sys.executable, end='')"];
+    let executable = Command::new("python3").args(ask).output().unwrap().stdout;
+    let mut command = Command::new(String::from_utf8(executable).unwrap());
     command.arg("-B").args(arguments).current_dir(root());
     command.env("PYTHONPATH", "tests");
     command.envs(variables.iter().copied()).output().unwrap()

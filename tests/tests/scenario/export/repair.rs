@@ -77,7 +77,7 @@ async fn a_rewind_neither_loses_nor_doubles_the_rows_that_are_written_meanwhile(
     publisher.run("TRUNCATE t").await;
     wait(&pipeline).await;
     let writing = async {
-        for id in 10.. {
+        for id in 10..i32::MAX {
             publisher
                 .run(
                     &TABLES

@@ -309,7 +309,7 @@ impl<'a> GuardedBuilder<'a> {
                 Operation::UpdateByNew,
                 &self.outer.new,
                 &guards,
-                Some(returned).filter(|_| !self.reports_by_count()),
+                (!self.reports_by_count()).then_some(returned),
             ),
             ChangeVerb::Delete => format!(
                 "DELETE FROM {} AS t WHERE {guards} \

@@ -1,6 +1,7 @@
 //! Dependencies between lanes, for Prometheus.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -11,13 +12,12 @@ use walbraid_schemas::metric_set;
 
 use super::tables::{SeriesLabels, TableSeries};
 use crate::metrics::LaneLabels;
-use crate::metrics::label::LabelText;
 
 #[derive(Clone, Debug, Default, EncodeLabelSet, Eq, Hash, PartialEq)]
 pub(super) struct WaitLabels {
     stream: String,
     lane: u32,
-    table: LabelText,
+    table: Arc<str>,
     cause: &'static str,
 }
 
