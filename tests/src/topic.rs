@@ -153,11 +153,13 @@ impl Topic {
         self.list_end_offsets(partitions).await.iter().sum()
     }
 
-    /// The offset behind the last record of each of its first `partitions` partitions.
+    /// The offset behind the last record, committed or not, of its first `partitions` partitions.
     pub async fn list_end_offsets(&self, partitions: i32) -> Vec<i64> {
         let topic = self.clone();
         let list = move || {
-            let consumer: BaseConsumer = topic.client().create().unwrap();
+            let mut client = topic.client();
+            client.set("isolation.level", "read_uncommitted");
+            let consumer: BaseConsumer = client.create().unwrap();
             let end = |partition| topic.end(&consumer, partition);
             (0..partitions).map(end).collect()
         };

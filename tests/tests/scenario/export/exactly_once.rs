@@ -9,6 +9,7 @@ mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::log::event;
+    use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
@@ -230,6 +231,13 @@ mod long {
         pipeline.terminate().await;
     }
 
+    /// Lets a paused process run for a moment, and pauses it again.
+    async fn run_briefly(process: &Process) {
+        process.resume();
+        moment(Duration::from_millis(15)).await;
+        process.pause();
+    }
+
     #[tokio::test]
     async fn a_transaction_that_outlasts_the_timeout_and_a_copy_continue_after_a_kill() {
         const ROWS: u32 = 150_000;
@@ -263,30 +271,31 @@ mod long {
             .expect_in_log(event("retry_started"));
         wait(&pipeline).await;
 
-        // Pauses make the transaction slow, however fast the machine is.
+        // The exporter only runs for moments, so the transaction is slow on any machine.
         let table = topic(&bed, "t");
         let before = table.written(1).await;
+        let reader = CommittedReader::open(&table);
+        exporter.pause();
         publisher
             .run(&insert(ROWS + 1, ROWS, "repeat('a', 30)"))
             .await;
-        let is_writing = async || (table.written(1).await > before + 100).then_some(());
+        let is_writing = async || {
+            run_briefly(&exporter).await;
+            (table.written(1).await > before + 100).then_some(())
+        };
         until("the transaction is being written", PATIENCE, is_writing).await;
-        exporter.pause();
-        // Most of the three seconds before the split pass here, so little is written meanwhile.
-        moment(Duration::from_millis(2_500)).await;
-        let reader = CommittedReader::open(&table);
+        // Longer pauses leave most of the transaction unwritten until the split is due.
         let is_split = async || {
-            moment(Duration::from_millis(200)).await;
-            exporter.resume();
-            moment(Duration::from_millis(40)).await;
-            exporter.pause();
+            moment(Duration::from_millis(60)).await;
+            run_briefly(&exporter).await;
+            (exporter.count_in_log(event("export_transaction_split")) > 0).then_some(())
+        };
+        until("the transaction is split", PATIENCE, is_split).await;
+        let is_committed = async || {
+            run_briefly(&exporter).await;
             (reader.find_stable_offset() > before + 100).then_some(())
         };
-        until("a part is committed", PATIENCE, is_split).await;
-        exporter.resume();
-        exporter
-            .wait_for_log(event("export_transaction_split"))
-            .await;
+        until("a part is committed", PATIENCE, is_committed).await;
         exporter.kill().await;
         exporter = start(&pipeline, "export");
         exporter.expect_in_log(event("retry_started"));
