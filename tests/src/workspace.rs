@@ -1,8 +1,10 @@
 //! The repository around the tests: its root and the binary that they run.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
+
+use serde_json::Value;
 
 /// The root of the repository.
 pub fn root() -> &'static Path {
@@ -26,9 +28,11 @@ fn build() -> PathBuf {
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }
-    let status = cargo.status().expect("cargo cannot be run");
-    assert!(status.success(), "walbraid does not build");
-    // The test binary lies in target/PROFILE/deps.
-    let test = std::env::current_exe().unwrap();
-    test.ancestors().nth(2).unwrap().join("walbraid")
+    cargo.args(["--message-format", "json-render-diagnostics"]);
+    let output = cargo.stderr(Stdio::inherit()).output();
+    let output = output.expect("cargo cannot be run");
+    assert!(output.status.success(), "walbraid does not build");
+    let mut messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let executable = messages.find_map(|one| Some(one.ok()?["executable"].as_str()?.into()));
+    executable.expect("cargo has named no executable")
 }
