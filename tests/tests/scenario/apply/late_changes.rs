@@ -43,14 +43,18 @@ const CREATE_SLOT: &str = "
     SELECT pg_create_logical_replication_slot(
         current_database() || '_reader', 'test_decoding', temporary => true)";
 
-/// Each transaction updates the clock right before it inserts its entry. NULL without any entry.
+/// Each transaction's clock and entry precede its account. A batch may reorder different tables,
+/// but no change passes the account's trigger unless its unit is split. NULL without any account.
 const IS_DECODED_IN_ORDER: &str = "
-    SELECT bool_and(before LIKE 'table public.clock:%' IS TRUE) FROM (
-        SELECT data, lag(data) OVER (ORDER BY place) AS before
+    SELECT bool_and(clocks = accounts AND entries = accounts) FROM (
+        SELECT data,
+            count(*) FILTER (WHERE data LIKE 'table public.clock:%') OVER so_far AS clocks,
+            count(*) FILTER (WHERE data LIKE 'table public.entry:%') OVER so_far AS entries,
+            count(*) FILTER (WHERE data LIKE 'table public.account:%') OVER so_far AS accounts
         FROM pg_logical_slot_get_changes(current_database() || '_reader', NULL, NULL)
             WITH ORDINALITY AS change (lsn, xid, data, place)
-        WHERE data LIKE 'table public.%') pairs
-    WHERE data LIKE 'table public.entry:%'";
+        WINDOW so_far AS (ORDER BY place)) counted
+    WHERE data LIKE 'table public.account:%'";
 
 fn build_load(seed: u64) -> String {
     let mut random = StdRng::seed_from_u64(seed);
