@@ -434,14 +434,14 @@ mod long {
         );
         pipeline.catch_up().await;
 
-        let function = "CREATE FUNCTION own() RETURNS int8 RETURN (SELECT max(v) FROM t)";
-        subscriber.run(&format!("{HISTORY}; {function}")).await;
+        let policy = "CREATE POLICY own ON t USING (v > 0)";
+        subscriber.run(&format!("{HISTORY}; {policy}")).await;
         publisher.run("ALTER TABLE t ALTER v TYPE int8").await;
         publisher.run("INSERT INTO t VALUES (1, 1e12)").await;
         await_stop(&pipeline, &subscriber, "cannot change").await;
         await_attempts(&subscriber, 3).await;
         assert_steady(&subscriber).await;
-        subscriber.run("DROP FUNCTION own").await;
+        subscriber.run("DROP POLICY own ON t").await;
         pipeline.catch_up().await;
         assert!(subscriber.holds("SELECT v = 1e12 FROM t").await);
         assert_eq!(pipeline.consumer().count_in_log(waits()), 1);
