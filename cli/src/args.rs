@@ -135,7 +135,7 @@ pub(crate) enum CliCommand {
     Wait(WaitArgs),
     /// Requests a new copy of tables; --all also recovers from a lost slot or topic
     Resync(ResyncArgs),
-    /// Clears the out-of-sync marks of tables that you have repaired
+    /// Clears the out-of-sync marks of tables, and accepts the rows that differ now
     MarkSynced(MarkSynced),
     /// Removes what setup created; replicated tables are kept
     Teardown(TeardownArgs),

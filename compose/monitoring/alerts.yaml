@@ -269,7 +269,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The comparison of the rows of stream {{ $labels.stream }} has not advanced for
+            Stream {{ $labels.stream }} has not compared the rows of
+            {{ with printf "walbraid_scrub_waiting_table{stream=%q}" $labels.stream | query
+            }}table {{ . | first | label "table" }}{{ else }}its tables{{ end }} for
             {{ $value | humanizeDuration }}. `walbraid status` shows the cause.
       - alert: WalbraidSchemaDrift
         expr: max by (stream) (walbraid_consumer_schema_drift) > 0

@@ -86,6 +86,23 @@ tests:
       - expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
         eval_time: 24m
 
+  - name: a stalled scrub names the table that has waited longest
+    interval: 1m
+    input_series:
+      - series: walbraid_scrub_stalled_seconds{stream="shop"}
+        values: 7200x30
+      - series: walbraid_scrub_waiting_table{stream="shop", table="public.log"}
+        values: 1x30
+    alert_rule_test:
+      - alertname: WalbraidScrubStalled
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, stream: shop}
+            exp_annotations:
+              summary: >-
+                Stream shop has not compared the rows of table public.log for 2h 0m 0s.
+                `walbraid status` shows the cause.
+
   - name: the slowest of a hundred
     interval: 1m
     input_series:

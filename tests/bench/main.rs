@@ -142,7 +142,7 @@ async fn main() -> ExitCode {
         Some("scrub") => {
             let part = arguments.get(1).map_or("all", String::as_str);
             let Some(passed) = scrub::run(part, number(2).unwrap_or(3).max(1)).await else {
-                eprintln!("the part must be all, load, pass or tables");
+                eprintln!("the part must be all, load, pages, pass or tables");
                 return ExitCode::from(2);
             };
             passed

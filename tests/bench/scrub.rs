@@ -1,11 +1,12 @@
-//! `scrub`: the cost of the background comparison with `init`'s setting, and how soon it finds a
-//! loss.
+//! `scrub`: the cost of the background comparison with the default setting, and how soon it finds
+//! a loss.
 
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
+use walbraid_tests::scrub_reads::{KEY_SHAPES, READS_MAX, measure_reads};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Server;
 
@@ -13,7 +14,7 @@ use crate::machine::{self, Reading};
 use crate::summary::Samples;
 use crate::{latency, small};
 
-const INIT_PERCENT: u32 = 3;
+const DEFAULT_PERCENT: u32 = 3;
 const ROUND_SECONDS: u64 = 120;
 const CPU_CEILING_PERCENT: f64 = 3.0;
 const P99_EXCESS_MAX_MS: f64 = 5.0;
@@ -21,6 +22,7 @@ const SNAPSHOT_CEILING_S: f64 = 5.0;
 const DDL_CEILING: Duration = Duration::from_secs(1);
 const DETECTION_CEILING: Duration = Duration::from_secs(900);
 const TABLES: u32 = 10_000;
+const PAGES_ROWS: u32 = 1_000_000;
 /// The time between two migrations or polls.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -33,7 +35,11 @@ pub(crate) async fn run(part: &str, rounds: u32) -> Option<bool> {
         "load" => measure_load(rounds).await,
         "pass" => measure_pass().await,
         "tables" => measure_detection().await,
-        "all" => measure_pass().await & measure_detection().await & measure_load(rounds).await,
+        "pages" => measure_pages().await,
+        "all" => {
+            let reads = measure_pages().await & measure_pass().await;
+            reads & measure_detection().await & measure_load(rounds).await
+        }
         _ => return None,
     })
 }
@@ -80,7 +86,7 @@ async fn measure_load(rounds: u32) -> bool {
     for round in 0..rounds as usize {
         let mut figures = [[0.0; 3]; 2];
         for mode in [round % 2, 1 - round % 2] {
-            figures[mode] = measure_round(&bed, [0, INIT_PERCENT][mode], &mut written).await;
+            figures[mode] = measure_round(&bed, [0, DEFAULT_PERCENT][mode], &mut written).await;
         }
         for (at, excess) in excesses.iter_mut().enumerate() {
             excess.push(figures[1][at] - figures[0][at]);
@@ -148,6 +154,20 @@ async fn await_row(subscriber: &Session, select: &str, limit: Duration) -> Optio
     None
 }
 
+async fn measure_pages() -> bool {
+    let mut most: f64 = 0.0;
+    for shape in &KEY_SHAPES {
+        let reads = measure_reads(shape, PAGES_ROWS).await;
+        println!(
+            "{}: {reads:.2} pages read for each page of the table",
+            shape.name
+        );
+        most = most.max(reads);
+    }
+    println!("scrub: at most {most:.2} pages read for each page (ceiling {READS_MAX})");
+    most <= READS_MAX
+}
+
 async fn measure_pass() -> bool {
     let bed = Bed::new().await;
     bed.both(
@@ -161,7 +181,7 @@ async fn measure_pass() -> bool {
     let size = subscriber
         .value("SELECT pg_relation_size('large') / 1000000")
         .await;
-    let mut pipeline = start_stream(&bed, INIT_PERCENT).await;
+    let mut pipeline = start_stream(&bed, DEFAULT_PERCENT).await;
     let passed = "SELECT 1 FROM walbraid.scrubs WHERE compared_at IS NOT NULL";
     let time = await_row(&subscriber, passed, 4 * DETECTION_CEILING).await;
     pipeline.terminate().await;
@@ -181,7 +201,7 @@ async fn measure_detection() -> bool {
     .await;
     bed.both("ANALYZE").await;
     let subscriber = bed.subscriber().await;
-    let mut pipeline = start_stream(&bed, INIT_PERCENT).await;
+    let mut pipeline = start_stream(&bed, DEFAULT_PERCENT).await;
     // The worst case is a table that has just had its turn.
     let compared = "SELECT relation::regclass FROM walbraid.scrub_tables WHERE pass > 0 LIMIT 1";
     await_row(&subscriber, compared, DETECTION_CEILING)

@@ -35,6 +35,7 @@ pub mod process;
 pub mod proxy;
 pub mod receipts;
 pub mod registry;
+pub mod scrub_reads;
 pub mod secured;
 pub mod service;
 pub mod session;

@@ -2,9 +2,10 @@
 //!
 //! `align` opens two matching snapshots, `planner` builds each table's SQL, `compare` finds the
 //! rows that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted,
-//! so neither keys nor collations matter. `record` and `earlier` store the result, and
-//! [`scrub`] repeats the comparison in the background.
+//! so neither keys nor collations matter. `record` and `earlier` store the result, [`scrub`]
+//! repeats the comparison in the background, and [`acceptance`] tells it which rows may differ.
 
+pub mod acceptance;
 mod accounting;
 mod align;
 pub mod compare;
@@ -20,7 +21,7 @@ mod record;
 mod repair;
 mod rounds;
 mod row_writer;
-mod sample;
+mod scan;
 pub mod scrub;
 mod side;
 mod snapshot;

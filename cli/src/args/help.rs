@@ -66,7 +66,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("resync public.orders", "Copy one table again, while the others keep replicating"),
     ("conflicts --table public.orders --limit 10", "Show a table's newest conflicts"),
     ("skip --lsn 0/5A3C1ED8", "Skip the transaction that the error message names"),
-    ("mark-synced public.orders", "Clear the mark of a table that you have repaired"),
+    ("mark-synced public.orders", "Clear a table's mark, and accept what differs now"),
     ("tail --follow --table public.orders", "Print a table's changes as they arrive"),
     ("tail --since 2026-05-01T08:30:00Z --operation delete", "Find a mistaken DELETE"),
     ("explain", "Show why transactions waited"),

@@ -3,17 +3,21 @@
 use std::sync::atomic::AtomicU64;
 use std::time::UNIX_EPOCH;
 
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use walbraid_admin::servers::subscriber::scrub::ScrubReport;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::marks::Mark;
 
+type TableLabels = [(&'static str, String); 1];
+
 #[derive(Clone, Default)]
 pub(crate) struct ScrubMetrics {
     compared_at: Gauge<f64, AtomicU64>,
     pass_share: Gauge<f64, AtomicU64>,
     stalled_seconds: Gauge<f64, AtomicU64>,
+    waiting_table: Family<TableLabels, Gauge>,
     different_tables: Gauge<f64, AtomicU64>,
     omitted_tables: Gauge<f64, AtomicU64>,
 }
@@ -32,8 +36,10 @@ impl ScrubMetrics {
         );
         let help = "Finished share of the current pass";
         registry.register("pass_ratio", help, metrics.pass_share.clone());
-        let help = "Time since the pass last advanced or rested by design; 0 if the scrub is off";
+        let help = "Longest time for which a table has waited for the scrub; 0 if the scrub is off";
         registry.register("stalled_seconds", help, metrics.stalled_seconds.clone());
+        let help = "Always 1; the label names the table that has waited longest";
+        registry.register("waiting_table", help, metrics.waiting_table.clone());
         let help = "Tables that a comparison has marked out of sync";
         registry.register("tables_different", help, metrics.different_tables.clone());
         let help = "Tables that were not compared, or not completely";
@@ -50,6 +56,10 @@ impl ScrubMetrics {
         self.pass_share.set(record.pass_share);
         self.stalled_seconds
             .set(record.stalled_seconds.unwrap_or_default());
+        self.waiting_table.clear();
+        if let Some(table) = record.waiting_table.clone() {
+            self.waiting_table.get_or_create(&[("table", table)]).set(1);
+        }
         let different = marks
             .iter()
             .filter(|one| one.kind() == MarkCause::Different);

@@ -6,17 +6,20 @@
 use std::collections::HashMap;
 
 use tokio_postgres::Row;
-use walbraid_schemas::Stop;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use super::align::ServerPair;
 use super::plan::ComparisonPlan;
+use super::scan::{HashQuery, scan_rows};
 
 /// Rows of both servers whose hashes are in memory at once, at 32 bytes each.
 const BATCH_ROWS: i64 = 500_000;
 /// The search of a table stops after this many differences, or after this many further scans.
-const DIFFERENCES_MAX: usize = 100_000;
+pub(super) const DIFFERENCES_MAX: usize = 100_000;
 const BATCHES_MAX: usize = 20;
+/// Rows whose hashes both servers compute in one query, to see whether they agree.
+const PROBED_ROWS: usize = 5_000;
 const RECHECKED_ROWS_MAX: i64 = 20_000;
 /// Characters shown of each value of a row without a key.
 const VALUE_CHARS_MAX: usize = 80;
@@ -44,11 +47,11 @@ pub struct RowLocation {
 }
 
 impl RowLocation {
-    /// Reads the first two columns: `tableoid` and `tidsend(ctid)`.
+    /// Reads the columns `tableoid` and `place`, which is `tidsend(ctid)`.
     fn of(row: &Row) -> Self {
-        let [a, b, c, d, e, f] = row.get::<_, &[u8]>(1).try_into().unwrap_or([0; 6]);
+        let [a, b, c, d, e, f] = row.get::<_, &[u8]>("place").try_into().unwrap_or([0; 6]);
         Self {
-            table: row.get(0),
+            table: row.get("tableoid"),
             page: u32::from_be_bytes([a, b, c, d]),
             item: u16::from_be_bytes([e, f]),
         }
@@ -56,6 +59,16 @@ impl RowLocation {
 
     pub(super) fn ctid(self) -> String {
         format!("({},{})", self.page, self.item)
+    }
+
+    /// The condition for the rows at `places`, which are in one table.
+    fn select(places: &[Self]) -> String {
+        let ctids = Vec::from_iter(places.iter().map(|one| format!("\"{}\"", one.ctid())));
+        let table = places.first().map_or(0, |one| one.table);
+        format!(
+            "tableoid = {table} AND ctid = ANY ('{{{}}}')",
+            ctids.join(",")
+        )
     }
 }
 
@@ -69,25 +82,48 @@ pub(super) struct RowGroup {
 }
 
 impl RowGroup {
-    /// The query for the rows that meet `condition`.
-    pub(super) fn select(plan: &ComparisonPlan, side: usize, condition: &str) -> String {
-        let (key, row, rows) = (plan.key_hash(side), plan.row_hash(side), plan.rows(side));
+    /// The rows in `range` whose hashes meet `condition`.
+    pub(super) async fn read(
+        pair: &ServerPair<'_>,
+        plan: &ComparisonPlan,
+        side: usize,
+        range: Option<&str>,
+        condition: String,
+    ) -> Result<Vec<Self>, Stop> {
+        let (key, row) = (plan.key_hash(side), plan.row_hash(side));
         let (sign, narrowable) = (["", "-"][side], plan.narrowable(side));
-        format!(
-            "SELECT tableoid, tidsend(min(ctid)), {key}, {row}, {sign}count(*)::int4, {narrowable}
-             {rows} AND {condition} GROUP BY 1, 3, 4, 6"
-        )
+        let query = HashQuery {
+            outputs: format!(
+                "tableoid, tidsend(min(ctid)) AS place, {key} AS key_hash, {row} AS row_hash,
+                 {sign}count(*)::int4 AS count, {narrowable} AS narrowable"
+            ),
+            condition,
+            groups: "1, 3, 4, 6",
+        };
+        let mut groups = Vec::new();
+        // A row with a value that the subscriber cannot store gets a hash that no row there has.
+        let add = |row: &Row| {
+            groups.push(Self {
+                place: RowLocation::of(row),
+                key_hash: row.get("key_hash"),
+                row_hash: row.get::<_, i64>("row_hash") ^ i64::from(plan.is_narrowed(row)),
+                count: row.get("count"),
+            });
+        };
+        scan_rows(pair, plan, side, range, &query, add).await?;
+        Ok(groups)
     }
+}
 
-    /// A row with a value that the subscriber cannot store gets a hash that no row there has.
-    pub(super) fn of(plan: &ComparisonPlan, row: &Row) -> Self {
-        Self {
-            place: RowLocation::of(row),
-            key_hash: row.get(2),
-            row_hash: row.get::<_, i64>(3) ^ i64::from(plan.is_narrowed(row, 5)),
-            count: row.get(4),
-        }
-    }
+/// How far the search for a table's differences goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SearchDepth {
+    /// Until the table is known to differ.
+    First,
+    /// Until there are enough for a report or a repair.
+    Listed,
+    /// All are counted, and the first [`DIFFERENCES_MAX`] of each kind are listed.
+    All,
 }
 
 pub struct RowDifference {
@@ -112,6 +148,31 @@ pub struct TableComparison {
 }
 
 impl TableComparison {
+    fn add_difference(&mut self, difference: RowDifference, depth: SearchDepth) {
+        let count = &mut self.counts[difference.kind as usize];
+        let earlier = match depth {
+            SearchDepth::All => *count as usize,
+            SearchDepth::First | SearchDepth::Listed => self.differences.len(),
+        };
+        *count += difference.count;
+        if earlier < DIFFERENCES_MAX {
+            self.differences.push(difference);
+        }
+    }
+
+    /// Whether the search can end after this many scans.
+    fn is_enough(&self, depth: SearchDepth, batches: usize) -> bool {
+        match depth {
+            // An extra row may be one that the publisher only prints differently.
+            SearchDepth::First => self.counts[1..] != [0, 0],
+            SearchDepth::Listed if batches < BATCHES_MAX => {
+                self.differences.len() >= DIFFERENCES_MAX
+            }
+            SearchDepth::Listed => !self.differences.is_empty(),
+            SearchDepth::All => false,
+        }
+    }
+
     /// A search that stopped early has no limit for the kinds that it found.
     pub(super) fn count_differences(&self) -> DifferenceCounts {
         let factor = if self.is_partial { i64::MAX } else { 1 };
@@ -140,44 +201,52 @@ pub(super) async fn was_rewritten(
     Ok(sides.await?.contains(&true))
 }
 
-/// For one server, the number of rows and the sum of their hashes in each bucket.
+/// The number of rows in a bucket, and the sum of their hashes.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct BucketSum {
+    rows: i64,
+    hash: i64,
+}
+
+/// One server's sums for the rows in `range`.
 pub(super) async fn sum_buckets(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
     side: usize,
+    range: Option<&str>,
     buckets: usize,
-) -> Result<Vec<(i64, i64)>, Stop> {
-    let mut sums = vec![(0_i64, 0_i64); buckets];
+) -> Result<Vec<BucketSum>, Stop> {
+    let mut sums = vec![BucketSum::default(); buckets];
     let (bucket, hash) = (plan.bucket(side, buckets - 1), plan.row_hash(side));
-    let (rows, narrowable) = (plan.rows(side), plan.narrowable(side));
-    let query = |range: &str| {
-        format!(
-            "SELECT {bucket}, count(*), concat(sum({hash})), {narrowable}
-             {rows} AND {range} GROUP BY 1, 4"
-        )
+    let query = HashQuery {
+        outputs: format!(
+            "{bucket} AS bucket, count(*), concat(sum({hash})) AS hash, {} AS narrowable",
+            plan.narrowable(side)
+        ),
+        condition: "true".to_owned(),
+        groups: "1, 4",
     };
     let add = |row: &Row| {
-        let (count, sum) = &mut sums[row.get::<_, i64>(0) as usize];
-        *count += row.get::<_, i64>(1);
-        *sum = sum.wrapping_add(row.get::<_, &str>(2).parse::<i128>().unwrap_or(0) as i64);
+        let sum = &mut sums[row.get::<_, i64>("bucket") as usize];
+        let hash = row.get::<_, &str>("hash").parse::<i128>().unwrap_or(0) as i64;
+        sum.rows += row.get::<_, i64>("count");
         // The bucket must differ even if the subscriber has the converted value.
-        *sum = sum.wrapping_add(plan.is_narrowed(row, 3).into());
+        sum.hash = (sum.hash.wrapping_add(hash)).wrapping_add(plan.is_narrowed(row).into());
     };
-    pair.sides()[side]
-        .scan(plan, side, &pair.meter, query, add)
-        .await?;
+    scan_rows(pair, plan, side, range, &query, add).await?;
     Ok(sums)
 }
 
 /// The result of the first pass: that of [`sum_buckets`] for each server.
-pub(super) struct BucketSums([Vec<(i64, i64)>; 2]);
+pub(super) struct BucketSums([Vec<BucketSum>; 2]);
 
 pub(super) async fn sum_sides(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
 ) -> Result<BucketSums, Stop> {
     let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
-    let sums = on_both(async |side| sum_buckets(pair, plan, side, buckets).await);
+    let range = plan.range.as_deref();
+    let sums = on_both(async |side| sum_buckets(pair, plan, side, range, buckets).await);
     sums.await.map(BucketSums)
 }
 
@@ -185,63 +254,91 @@ pub(super) async fn sum_sides(
 pub(super) async fn find_differences(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
+    depth: SearchDepth,
 ) -> Result<TableComparison, Stop> {
-    search_buckets(pair, plan, sum_sides(pair, plan).await?).await
+    search_buckets(pair, plan, sum_sides(pair, plan).await?, depth).await
 }
 
-/// The second pass.
+/// The second pass. It begins again if the table turns out to need relaying.
 async fn search_buckets(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
     BucketSums(sums): BucketSums,
+    depth: SearchDepth,
 ) -> Result<TableComparison, Stop> {
     let buckets = sums[0].len();
+    let rows: [i64; 2] = (sums.each_ref()).map(|sums| sums.iter().map(|sum| sum.rows).sum());
     let mut found = TableComparison {
-        rows: sums
-            .each_ref()
-            .map(|sums| sums.iter().map(|sum| sum.0).sum()),
+        rows,
         ..TableComparison::default()
     };
+    if depth == SearchDepth::First && rows[0] != rows[1] {
+        found.counts = [rows[1] - rows[0], 0, rows[0] - rows[1]].map(|count| count.max(0));
+        found.is_partial = true;
+    }
     let mut unequal = Vec::from_iter((0..buckets).filter(|at| sums[0][*at] != sums[1][*at]));
     let mut batches = 0;
     while !unequal.is_empty() && !found.is_partial {
-        let (mut batch, mut rows) = (Vec::new(), 0);
-        while rows < BATCH_ROWS
+        let (mut batch, mut batch_rows) = (Vec::new(), 0);
+        while batch_rows < BATCH_ROWS
             && let Some(bucket) = unequal.pop()
         {
-            rows += sums[0][bucket].0 + sums[1][bucket].0;
+            batch_rows += sums[0][bucket].rows + sums[1][bucket].rows;
             batch.push(bucket.to_string());
         }
         pair.meter.expect(plan.pages);
         let entries = on_both(async |side| {
             let (bucket, batch) = (plan.bucket(side, buckets - 1), batch.join(","));
             let wanted = format!("{bucket} = ANY ('{{{batch}}}'::int8[])");
-            let query =
-                |range: &str| RowGroup::select(plan, side, &format!("{wanted} AND {range}"));
-            let mut entries = Vec::new();
-            let add = |row: &Row| entries.push(RowGroup::of(plan, row));
-            pair.sides()[side]
-                .scan(plan, side, &pair.meter, query, add)
-                .await?;
-            Ok(entries)
+            RowGroup::read(pair, plan, side, plan.range.as_deref(), wanted).await
         });
-        let entries = entries.await?.concat();
-        for difference in differences(entries, pair.options.ignore_extra) {
-            found.counts[difference.kind as usize] += difference.count;
-            if found.differences.len() < DIFFERENCES_MAX {
-                found.differences.push(difference);
-            }
+        let earlier = found.differences.len();
+        for difference in differences(entries.await?.concat(), pair.options.ignore_extra) {
+            found.add_difference(difference, depth);
+        }
+        if rows[1] > 0 && turn_on_relay(pair, plan, &found.differences[earlier..]).await? {
+            pair.meter.expect(plan.pages);
+            return Box::pin(find_differences(pair, plan, depth)).await;
         }
         batches += 1;
-        let enough = if batches < BATCHES_MAX {
-            DIFFERENCES_MAX
-        } else {
-            1
-        };
-        found.is_partial = !unequal.is_empty() && found.differences.len() >= enough;
+        found.is_partial = !unequal.is_empty() && found.is_enough(depth, batches);
     }
     found.differences.sort_by_key(|one| (one.kind, one.places));
     Ok(found)
+}
+
+/// Makes the table relayed if the subscriber hashes one of these rows of the publisher differently.
+/// Returns whether it has done so.
+async fn turn_on_relay(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    differences: &[RowDifference],
+) -> Result<bool, Stop> {
+    // Only a printed value can be printed differently.
+    if plan.is_relayed.get() || plan.columns.iter().all(|column| column.direct.is_some()) {
+        return Ok(false);
+    }
+    let published = differences
+        .iter()
+        .filter(|one| one.kind != DifferenceKind::Extra);
+    let mut places = Vec::from_iter(published.map(|one| one.places[0]));
+    places.sort_unstable();
+    let by_table = places.chunk_by(|one, other| one.table == other.table);
+    for places in by_table.flat_map(|places| places.chunks(PROBED_ROWS)) {
+        let range = RowLocation::select(places);
+        let own = sum_buckets(pair, plan, 0, Some(&range), 1).await?;
+        plan.is_relayed.set(true);
+        match sum_buckets(pair, plan, 0, Some(&range), 1).await {
+            Ok(relayed) if relayed != own => return Ok(true),
+            // A value that the subscriber refuses is a real difference.
+            Err(stop) if stop.kind != StopKind::SubscriberShape => {
+                plan.is_relayed.set(false);
+                return Err(stop);
+            }
+            _ => plan.is_relayed.set(false),
+        }
+    }
+    Ok(false)
 }
 
 /// Returns `None` if the table needs new snapshots.
@@ -250,7 +347,7 @@ pub(super) async fn table(
     plan: &ComparisonPlan,
     sums: BucketSums,
 ) -> Result<Option<TableComparison>, Stop> {
-    let mut found = search_buckets(pair, plan, sums).await?;
+    let mut found = search_buckets(pair, plan, sums, SearchDepth::Listed).await?;
     let listed = found.differences.len().min(pair.options.max_keys);
     let is_rechecked = pair.may_be_two_way() && found.can_be_rechecked();
     if !pair.options.repair && !is_rechecked {
@@ -318,17 +415,13 @@ pub(super) async fn read_keys(
     let side_of = |one: &RowDifference| usize::from(one.kind == DifferenceKind::Extra);
     let source = |one: &RowDifference| (side_of(one), one.places[side_of(one)].table);
     for group in differences.chunk_by_mut(|a, b| source(a) == source(b)) {
-        let (side, table) = source(&group[0]);
-        let ctids = Vec::from_iter(
-            group
-                .iter()
-                .map(|one| format!("\"{}\"", one.places[side].ctid())),
-        );
+        let side = side_of(&group[0]);
+        let places = Vec::from_iter(group.iter().map(|one| one.places[side]));
         let select = format!(
-            "SELECT tableoid, tidsend(ctid), ARRAY[{values}]::text[] FROM {}
-             WHERE tableoid = {table} AND ctid = ANY ('{{{}}}')",
+            "SELECT tableoid, tidsend(ctid) AS place, ARRAY[{values}]::text[] AS key
+             FROM {} WHERE {}",
             plan.relations[side],
-            ctids.join(",")
+            RowLocation::select(&places)
         );
         let rows = pair.sides()[side].query(&select).await?;
         let rows: HashMap<RowLocation, &Row> =
@@ -336,7 +429,7 @@ pub(super) async fn read_keys(
         for one in group {
             one.key = rows
                 .get(&one.places[side])
-                .map(|row| row.get(2))
+                .map(|row| row.get("key"))
                 .unwrap_or_default();
         }
     }

@@ -23,6 +23,8 @@ pub(super) struct ColumnType<'a> {
     input: &'a str,
     takes_modifier: bool,
     is_number: bool,
+    /// It is an enum, or has arrays in an array. No input function reads it alone.
+    is_opaque: bool,
 }
 
 /// The modifier of `varchar` and `bpchar` includes the size of a length header.
@@ -44,6 +46,7 @@ impl<'a> ColumnType<'a> {
             input: row.get("input"),
             takes_modifier: row.get("takes_modifier"),
             is_number: row.get("is_number"),
+            is_opaque: row.get("is_opaque"),
         }
     }
 
@@ -63,6 +66,10 @@ impl<'a> ColumnType<'a> {
 
     pub(super) fn is_integer(&self) -> bool {
         ["smallint", "integer", "bigint"].contains(&self.base)
+    }
+
+    fn has_no_zone(&self) -> bool {
+        self.is_builtin && ["date", "timestamp"].contains(&self.name)
     }
 
     /// How `target` can change values of this type. User-defined types need no such check, because
@@ -96,6 +103,24 @@ pub(super) fn output(value: &str) -> String {
     format!("(CASE WHEN num_nulls({value}) = 0 THEN concat({value}) COLLATE \"C\" END)")
 }
 
+/// What stands for the publisher's value on the subscriber, where `column` holds its text. A value
+/// of another type stays text, because [`values`] converts it.
+pub(super) fn reread(
+    column: &str,
+    [source, target]: [&ColumnType<'_>; 2],
+    map: &SchemaMap,
+) -> String {
+    let is_alike = source.is_like_mapped(target, map);
+    if source.is_builtin && (is_alike || source.has_no_zone()) {
+        let brackets = if source.is_array { "[]" } else { "" };
+        format!("{column}::{}{brackets}", source.base)
+    } else if is_alike && !target.is_opaque {
+        output(&target.read(column, -1))
+    } else {
+        column.to_owned()
+    }
+}
+
 /// For each server, an expression that prints alike if the subscriber has the converted value.
 /// `zone` is the time zone in which the consumer reads values that have none.
 pub(super) fn values(
@@ -111,8 +136,7 @@ pub(super) fn values(
     if !target.is_builtin {
         return [text.clone(), text];
     }
-    let has_no_zone = source.is_builtin && ["date", "timestamp"].contains(&source.name);
-    if target.name == "timestamptz" && has_no_zone && source.is_array == target.is_array {
+    if target.name == "timestamptz" && source.has_no_zone() && source.is_array == target.is_array {
         let to = if may_narrow {
             target.exact
         } else {
@@ -167,6 +191,7 @@ mod tests {
             input: "",
             takes_modifier: false,
             is_number: false,
+            is_opaque: false,
         }
     }
 

@@ -16,9 +16,11 @@ pub struct ComparedColumn {
     pub name: String,
     /// The values to compare.
     pub(super) values: [String; 2],
+    /// The subscriber's reading of the publisher's text, which it has under the column's name.
+    pub(super) reread: String,
     pub(super) direct: Option<DirectHash>,
     pub(super) is_key: bool,
-    /// Its place in the key's index, if that is the same on both servers.
+    /// Its place in the key's index, if that is the same on both servers, and orders the rows.
     pub(super) key_place: Option<i32>,
     /// The subscriber's type.
     pub(super) type_oid: u32,
@@ -66,6 +68,8 @@ pub struct ComparisonPlan {
     pub pages: u64,
     pub(super) side_pages: [u64; 2],
     pub(super) has_fast_hash: bool,
+    /// The subscriber hashes the publisher's rows too, because it prints some of them differently.
+    pub(super) is_relayed: Cell<bool>,
 }
 
 impl ComparisonPlan {
@@ -78,11 +82,6 @@ impl ComparisonPlan {
 
     /// `FROM ... WHERE ...` for the rows to compare.
     pub fn rows(&self, side: usize) -> String {
-        self.sample_rows(side, "")
-    }
-
-    /// Like [`Self::rows`], with a TABLESAMPLE clause.
-    pub(super) fn sample_rows(&self, side: usize, sample: &str) -> String {
         let filter = self
             .published
             .row_filter
@@ -91,7 +90,7 @@ impl ComparisonPlan {
             .unwrap_or("true");
         let user_rows = self.user_rows.as_ref().map_or("true", |both| &both[side]);
         format!(
-            "FROM {} {sample} WHERE ({filter}) AND ({user_rows})",
+            "FROM {} WHERE ({filter}) AND ({user_rows})",
             self.relations[side]
         )
     }
@@ -114,9 +113,9 @@ impl ComparisonPlan {
         }
     }
 
-    /// Whether the subscriber cannot store one of the values in column `at` of `row`.
-    pub(super) fn is_narrowed(&self, row: &Row, at: usize) -> bool {
-        let texts: Option<Vec<Option<&str>>> = row.get(at);
+    /// Whether the subscriber cannot store one of the values in the row's column `narrowable`.
+    pub(super) fn is_narrowed(&self, row: &Row) -> bool {
+        let texts: Option<Vec<Option<&str>>> = row.get("narrowable");
         let columns = self.columns.iter();
         let columns = columns.filter_map(|one| Some((one, one.narrowing.as_ref()?)));
         let mut is_narrowed = false;

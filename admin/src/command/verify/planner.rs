@@ -31,7 +31,8 @@ const COLUMNS: &str = "
 SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, b.modifier,
        b.oid AS base_oid, format_type(b.oid, -1) AS base, format_type(b.oid, b.modifier) AS exact,
        b.arrays > 0 AS is_array, b.oid < 10000 AND b.arrays < 2 AS builtin,
-       quote_ident(f.proname) AS input, f.pronargs > 1 AS takes_modifier,
+       f.pronamespace::regnamespace::text || '.' || quote_ident(f.proname) AS input,
+       f.pronargs > 1 AS takes_modifier, t.typtype = 'e' OR b.arrays > 1 AS is_opaque,
        t.typcategory = 'N' AS is_number, a.attgenerated <> '' AS generated,
        (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
         WHERE adrelid = c.oid AND adnum = a.attnum AND a.attgenerated = 's') AS expression,
@@ -39,7 +40,7 @@ SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, 
        (SELECT min(rulename::text) FROM pg_rewrite
         WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R')) AS rule,
        a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
-       array_position(k.columns, a.attnum) AS key_place,
+       CASE WHEN k.is_ordered THEN array_position(k.columns, a.attnum) END AS key_place,
        (SELECT sum(pg_relation_size(relid))::int8 / 8192
         FROM (SELECT to_regclass($1) UNION SELECT relid FROM pg_partition_tree(to_regclass($1)))
             AS p (relid)) AS pages
@@ -61,9 +62,9 @@ LEFT JOIN LATERAL (
 LEFT JOIN pg_type t ON t.oid = b.oid
 LEFT JOIN pg_proc f ON f.oid = t.typinput
 LEFT JOIN LATERAL (
-    SELECT indkey[0:indnkeyatts - 1] FROM pg_index
+    SELECT indkey[0:indnkeyatts - 1], NOT indisexclusion FROM pg_index
     WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
-    ORDER BY indisreplident DESC LIMIT 1) k (columns) ON true
+    ORDER BY indisreplident DESC LIMIT 1) k (columns, is_ordered) ON true
 WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p')";
 
 /// PostgreSQL's fast hash function depends on the encoding and the byte order.
@@ -216,9 +217,9 @@ fn build(
         };
         let options = &pair.config.consumer.replication;
         let narrows = options.allows_narrowing(&name.schema, &name.name, published);
-        columns.push(column(published, source, target, narrows, &pair.zone));
+        columns.push(column(published, source, target, narrows, pair));
     }
-    let unchecked_columns = add_generated(&mut columns, catalogs, translator, &pair.zone);
+    let unchecked_columns = add_generated(&mut columns, catalogs, translator, pair);
     let key_width = catalogs[0].iter().filter(|row| row.get("key")).count();
     let pages = |row: &Row| {
         row.get::<_, Option<i64>>("pages")
@@ -249,6 +250,7 @@ fn build(
         name,
         columns,
         has_fast_hash,
+        is_relayed: Cell::new(false),
     })
 }
 
@@ -258,7 +260,7 @@ fn add_generated(
     columns: &mut Vec<ComparedColumn>,
     catalogs: [&[Row]; 2],
     translator: &SchemaTranslator,
-    zone: &str,
+    pair: &ServerPair<'_>,
 ) -> Vec<String> {
     fn text<'r>(row: &'r Row, field: &str) -> Option<&'r str> {
         row.get(field)
@@ -295,7 +297,7 @@ fn add_generated(
                     && source.get("readable")
                     && target.get("readable") =>
             {
-                let mut generated = column(name, source, target, false, zone);
+                let mut generated = column(name, source, target, false, pair);
                 generated.is_key = false;
                 columns.push(generated);
             }
@@ -321,14 +323,22 @@ fn is_same_expression(translator: &SchemaTranslator, (source, target): (&str, &s
 }
 
 /// Different types are compared by value: a wider column is equal, and one that rounded is not.
-fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) -> ComparedColumn {
+fn column(
+    name: &str,
+    source: &Row,
+    target: &Row,
+    may_narrow: bool,
+    pair: &ServerPair<'_>,
+) -> ComparedColumn {
+    let quoted = quote::identifier(name);
     let (from, to) = (ColumnType::of(source), ColumnType::of(target));
     let is_alike = from.is_like(&to);
     let is_scalar = to.is_builtin && !from.is_array && !to.is_array;
     let is_searchable = is_scalar && (is_alike || from.base == to.base && !may_narrow);
     ComparedColumn {
         name: name.to_owned(),
-        values: conversion::values(&quote::identifier(name), [&from, &to], may_narrow, zone),
+        values: conversion::values(&quoted, [&from, &to], may_narrow, &pair.zone),
+        reread: conversion::reread(&quoted, [&from, &to], pair.config.schema_map()),
         direct: DirectHash::of(&to).filter(|_| is_alike),
         is_key: source.get("key"),
         key_place: source

@@ -16,20 +16,19 @@ pub(super) async fn rows(
     plan: &ComparisonPlan,
     batch: &[RowDifference],
 ) -> Result<Option<Vec<RowDifference>>, Stop> {
-    let rows = compare::on_both(async |side| {
-        let select = RowGroup::select(plan, side, &condition(plan, side, batch));
-        pair.sides()[side].query(&select).await
+    let hashes = Vec::from_iter(batch.iter().map(|one| one.key_hash.to_string())).join(",");
+    let range = select_keys(plan, batch);
+    let entries = compare::on_both(async |side| {
+        let by_hash = format!("{} = ANY ('{{{hashes}}}'::int8[])", plan.key_hash(side));
+        RowGroup::read(pair, plan, side, Some(&range), by_hash).await
     });
-    let rows = rows.await?;
-    let entries = Vec::from_iter(rows.iter().flatten().map(|row| RowGroup::of(plan, row)));
+    let entries = entries.await?.concat();
     let differences = compare::differences(entries, pair.options.ignore_extra);
     Ok((!compare::was_rewritten(pair, plan).await?).then_some(differences))
 }
 
-/// Selects the rows with the keys of `batch`, through an index where the key's type allows it.
-fn condition(plan: &ComparisonPlan, side: usize, batch: &[RowDifference]) -> String {
-    let hashes = Vec::from_iter(batch.iter().map(|one| one.key_hash.to_string())).join(",");
-    let by_hash = format!("{} = ANY ('{{{hashes}}}'::int8[])", plan.key_hash(side));
+/// A condition that lets an index find the rows of `batch`, where the key's type allows it.
+fn select_keys(plan: &ComparisonPlan, batch: &[RowDifference]) -> String {
     let columns = plan
         .key()
         .enumerate()
@@ -45,11 +44,8 @@ fn condition(plan: &ComparisonPlan, side: usize, batch: &[RowDifference]) -> Str
     match batch.iter().map(tuple).collect::<Option<Vec<_>>>() {
         Some(tuples) if !columns.is_empty() => {
             let names = Vec::from_iter(columns.iter().map(|(_, one)| one.sql())).join(", ");
-            format!(
-                "({names}) IN (VALUES ({})) AND {by_hash}",
-                tuples.join("), (")
-            )
+            format!("({names}) IN (VALUES ({}))", tuples.join("), ("))
         }
-        _ => by_hash,
+        _ => "true".to_owned(),
     }
 }

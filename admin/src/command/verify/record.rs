@@ -6,7 +6,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::marks::{self, Mark, MarkSnapshot};
-use walbraid_subscriber::store::scrubs::tables::{self, DifferenceCounts};
+use walbraid_subscriber::store::scrubs::tables::{self, AcceptedDifferences, DifferenceCounts};
 use walbraid_subscriber::store::scrubs::{self, OmittedTable};
 
 use super::align::ServerPair;
@@ -44,7 +44,7 @@ pub(super) async fn mark_different(
         {
             sql.run("BEGIN; SET LOCAL synchronous_commit = local")
                 .await?;
-            tables::restart_table(sql, stream, &plan.name, DifferenceCounts::NONE).await?;
+            tables::restart_table(sql, stream, &plan.name, &AcceptedDifferences::NONE).await?;
             marks::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn)).await?;
             sql.run("COMMIT").await?;
             outcome.is_marked = true;
@@ -78,7 +78,7 @@ pub(super) async fn clear_marks(
         }
         let own = Vec::from_iter(marks.iter().filter(|mark| mark.table == plan.name));
         if !own.is_empty() || outcome.is_unmarked || records.contains_key(&plan.oids[1]) {
-            tables::restart_table(sql, stream, &plan.name, DifferenceCounts::NONE).await?;
+            tables::restart_table(sql, stream, &plan.name, &AcceptedDifferences::NONE).await?;
         }
         // A later mark may be about damage after the snapshot.
         let compared_at = outcome.compared_at;

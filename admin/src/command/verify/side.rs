@@ -12,7 +12,7 @@ use futures_util::TryStreamExt;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::Instant;
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 use walbraid_schemas::Stop;
 use walbraid_schemas::sql::quote;
 use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE};
@@ -23,6 +23,7 @@ use crate::servers::session::{OrStop, Session};
 
 const CHUNK_PAGES: u64 = 4096;
 const PAGES_PER_MB: u64 = 128;
+const BATCH_BYTES: usize = 256 << 10;
 
 /// Both servers must print equal values alike. Row security must fail instead of hiding rows.
 const SETTINGS: &[(&str, &str)] = &[
@@ -49,6 +50,7 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+const RELEASE: &str = "ROLLBACK TO chunk";
 
 pub struct VerifySide {
     sessions: Vec<Session>,
@@ -120,48 +122,63 @@ impl VerifySide {
     }
 
     pub async fn query(&self, sql: &str) -> Result<Vec<Row>, Stop> {
-        let mut rows = Vec::new();
-        self.query_on(self.main(), sql, |row| rows.push(row))
-            .await?;
-        Ok(rows)
+        let rows = self.query_with(sql, &[]).await;
+        rows.or_stop(self.main().server())
     }
 
-    /// Passes on each row as it arrives, because a chunk's rows can hold large values.
-    async fn query_on(
+    /// Like [`Self::query`], with parameters and the server's own error.
+    pub(super) async fn query_with(
         &self,
+        sql: &str,
+        values: &[(&(dyn ToSql + Sync), Type)],
+    ) -> Result<Vec<Row>, tokio_postgres::Error> {
+        let session = self.main();
+        // Both requests are sent at once, so that no other query meets a failed savepoint.
+        let (rows, released) = tokio::join!(
+            biased;
+            session.query_typed(sql, values),
+            session.batch_execute(RELEASE)
+        );
+        rows.and_then(|rows| released.map(|()| rows))
+    }
+
+    /// Passes on the rows in batches as they arrive, because a chunk's rows can hold large values.
+    async fn stream_rows(
         session: &Session,
         sql: &str,
-        mut receive: impl FnMut(Row),
+        receive: impl AsyncFn(Vec<Row>) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
+        let server = session.server();
         let read = async {
-            let mut rows = pin!(
-                session
-                    .query_typed_raw(sql, Vec::<(i32, Type)>::new())
-                    .await?
-            );
-            while let Some(row) = rows.try_next().await? {
-                receive(row);
+            let rows = session.query_typed_raw(sql, Vec::<(i32, Type)>::new());
+            let mut rows = pin!(rows.await.or_stop(server)?);
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while let Some(row) = rows.try_next().await.or_stop(server)? {
+                bytes += row.raw_size_bytes();
+                batch.push(row);
+                if bytes >= BATCH_BYTES {
+                    receive(std::mem::take(&mut batch)).await?;
+                    bytes = 0;
+                }
             }
-            Ok(())
+            receive(batch).await
         };
-        let read: Result<(), tokio_postgres::Error> = read.await;
-        let released = session.batch_execute("ROLLBACK TO chunk").await;
-        read.and(released).or_stop(session.server())
+        let (read, released) = tokio::join!(biased; read, session.run(RELEASE));
+        read.and(released)
     }
 
-    /// Runs `query` for the plan's range, or else for each range of pages, given as a condition.
+    /// Runs `query` for `range`, or else for each range of pages, given as a condition.
     pub(super) async fn scan(
         &self,
         plan: &ComparisonPlan,
         side: usize,
+        range: Option<&str>,
         meter: &PageMeter,
         query: impl Fn(&str) -> String,
-        mut receive: impl FnMut(&Row),
+        receive: impl AsyncFn(Vec<Row>) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
-        if let Some(range) = &plan.range {
-            return self
-                .query_on(self.main(), &query(range), |row| receive(&row))
-                .await;
+        if let Some(range) = range {
+            return Self::stream_rows(self.main(), &query(range), receive).await;
         }
         let oid = plan.oids[side];
         let name = &plan.name.to_string();
@@ -172,7 +189,7 @@ impl VerifySide {
         ))
             .await?;
         let sizes = Vec::from_iter(sizes.iter().map(|row| row.get::<_, i64>(0).unsigned_abs()));
-        let (next, receive) = (Cell::new(Some(0)), RefCell::new(receive));
+        let next = Cell::new(Some(0));
         let work = async |session: &Session| {
             while let Some(first) = next.get() {
                 // The condition applies to every partition that is long enough.
@@ -187,8 +204,7 @@ impl VerifySide {
                 meter
                     .advance(left.iter().map(|left| step.min(*left)).sum(), name)
                     .await;
-                let pass_on = |row: Row| (*receive.borrow_mut())(&row);
-                let read = self.query_on(session, &query(&range), pass_on).await;
+                let read = Self::stream_rows(session, &query(&range), &receive).await;
                 read.inspect_err(|_| next.set(None))?;
             }
             Ok(())

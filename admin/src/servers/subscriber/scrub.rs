@@ -9,10 +9,10 @@ use walbraid_subscriber::store::scrubs::{self, ScrubRecord};
 
 use crate::config::Config;
 use crate::servers::session::Session;
-use crate::text::count_of;
 use crate::text::time::rfc3339;
+use crate::text::{count_of, printable};
 
-/// A scrub that has not advanced for this long is described as stalled.
+/// A scrub in which a table has waited for this long is described as stalled.
 const STALL_SECONDS: f64 = 3600.0;
 const OMITTED_LINES_MAX: usize = 10;
 
@@ -25,9 +25,9 @@ pub struct ScrubReport {
 impl ScrubReport {
     pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Self, Stop> {
         let mut record = scrubs::read(subscriber, &config.stream).await?;
-        record
-            .stalled_seconds
-            .take_if(|_| config.scrub_percent == 0);
+        if config.scrub_percent == 0 {
+            (record.stalled_seconds, record.waiting_table) = (None, None);
+        }
         Ok(Self {
             record,
             percent: config.scrub_percent,
@@ -65,6 +65,9 @@ impl ScrubReport {
                 ", stalled for {}",
                 HumanDuration(Duration::from_secs_f64(seconds))
             );
+            if let Some(table) = &self.record.waiting_table {
+                text += &format!(" at table {}", printable(table));
+            }
         }
         if let Some(reason) = &self.record.rest_reason {
             text += &format!("; resting: {reason}");
@@ -96,6 +99,7 @@ impl ScrubReport {
             "percent": self.percent,
             "pass_share": record.pass_share,
             "stalled_seconds": record.stalled_seconds,
+            "waiting_table": record.waiting_table,
             "resting": record.rest_reason,
         })
     }

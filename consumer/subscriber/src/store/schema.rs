@@ -107,6 +107,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_9/equal_tables.sql"),
         include_str!("schema/version_9/lanes.sql"),
         include_str!("schema/version_9/resolution.sql"),
+        include_str!("schema/version_9/scrubs.sql"),
         include_str!("schema/version_9/switches.sql"),
         include_str!("schema/version_9/table_sync.sql"),
         include_str!("schema/version_9/unfinished_objects.sql"),

@@ -27,14 +27,19 @@ pub struct ScrubRecord {
     /// The number of the current pass.
     pub pass: i64,
     pub pass_share: f64,
-    /// The seconds since the pass last advanced, or rested by design.
+    /// The seconds for which `waiting_table` has neither advanced nor rested by design.
     pub stalled_seconds: Option<f64>,
+    /// The table that has waited longest.
+    pub waiting_table: Option<String>,
+    /// The last read of a whole table has used up the share of time for such reads.
+    pub is_whole_deferred: bool,
     pub rest_reason: Option<String>,
     /// A cutover of 0.6.0 has left the stream running, and the applications may use the subscriber.
     pub is_cut_over: bool,
 }
 
-const COLUMNS: &str = "*, date_part('epoch', now() - advanced_at) AS stalled_seconds";
+const COLUMNS: &str = "*, date_part('epoch', now() - advanced_at) AS stalled_seconds,
+                       (whole_due_at > now()) IS TRUE AS is_whole_deferred";
 
 impl ScrubRecord {
     fn from_row(row: &Row) -> Result<Self, Failure> {
@@ -49,6 +54,8 @@ impl ScrubRecord {
             pass: row.try_get("pass")?,
             pass_share: row.try_get("pass_share")?,
             stalled_seconds: row.try_get("stalled_seconds")?,
+            waiting_table: row.try_get("waiting_table")?,
+            is_whole_deferred: row.try_get("is_whole_deferred")?,
             rest_reason: row.try_get("rest_reason")?,
             is_cut_over: row.try_get("is_cut_over")?,
         })
@@ -93,39 +100,74 @@ pub async fn claim_slice(
     row.as_ref().map(ScrubRecord::from_row).transpose()
 }
 
+/// Keeps the current slice for `lease` from now.
+pub async fn extend_slice(sql: &Sql, stream: &str, lease: Duration) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.scrubs_writer SET due_at = now() + make_interval(secs => $2)
+                  WHERE stream = $1";
+    sql.execute(update, &[&stream, &lease.as_secs_f64()])
+        .await?;
+    Ok(())
+}
+
 /// How a slice has ended.
 #[derive(Debug, Default)]
 pub struct SliceEnd {
-    /// The pass has advanced, or rests by design.
-    pub is_on_course: bool,
+    /// The scrub rests by design, so no table is waiting.
+    pub is_exempt: bool,
     pub rest_reason: Option<String>,
 }
 
-/// Ends the slice. The next is due after `pause`.
+/// The times until the scrub continues.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SlicePause {
+    pub slice: Duration,
+    /// Until it may read a large table whole.
+    pub whole: Duration,
+}
+
+/// Ends the slice.
 pub async fn release_slice(
     sql: &Sql,
     stream: &str,
     end: SliceEnd,
-    pause: Duration,
+    pause: &SlicePause,
 ) -> Result<(), Failure> {
     let update = "UPDATE walbraid.scrubs_writer
-                  SET due_at = now() + make_interval(secs => $2), rest_reason = $3,
-                      advanced_at = CASE WHEN $4 THEN now() ELSE advanced_at END
+                  SET due_at = now() + make_interval(secs => $2), rest_reason = $4,
+                      whole_due_at = greatest(whole_due_at, now() + make_interval(secs => $3)),
+                      advanced_at = CASE WHEN $5 THEN now() ELSE advanced_at END,
+                      waiting_table = CASE WHEN NOT $5 THEN waiting_table END
                   WHERE stream = $1";
     let reason = end
         .rest_reason
         .map(|text| legible(sql.server_encoding(), text));
-    sql.execute(
-        update,
-        &[&stream, &pause.as_secs_f64(), &reason, &end.is_on_course],
-    )
-    .await?;
+    let [slice, whole] = [pause.slice, pause.whole].map(|one| one.as_secs_f64());
+    sql.execute(update, &[&stream, &slice, &whole, &reason, &end.is_exempt])
+        .await?;
     Ok(())
 }
 
-pub async fn store_pass(sql: &Sql, stream: &str, pass: i64, share: f64) -> Result<(), Failure> {
-    let update = "UPDATE walbraid.scrubs_writer SET pass = $2, pass_share = $3 WHERE stream = $1";
-    sql.execute(update, &[&stream, &pass, &share]).await?;
+/// How far the scrub has come.
+pub struct PassProgress {
+    pub pass: i64,
+    pub share: f64,
+    /// The table that has waited longest.
+    pub waiting_table: Option<String>,
+    pub waiting_since: Option<SystemTime>,
+}
+
+pub async fn store_pass(sql: &Sql, stream: &str, progress: PassProgress) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.scrubs_writer
+                  SET pass = $2, pass_share = $3, waiting_table = $4,
+                      advanced_at = coalesce($5, now())
+                  WHERE stream = $1";
+    let table = (progress.waiting_table).map(|name| legible(sql.server_encoding(), name));
+    let since = progress.waiting_since;
+    sql.execute(
+        update,
+        &[&stream, &progress.pass, &progress.share, &table, &since],
+    )
+    .await?;
     Ok(())
 }
 

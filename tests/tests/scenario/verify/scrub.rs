@@ -1,6 +1,7 @@
 //! Differences are remembered, and the scrub finds them without false alarms.
 
 mod damage;
+mod printing;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::log::event;
 use walbraid_tests::process::await_route;
+use walbraid_tests::scrub_reads::{KEY_SHAPES, READS_MAX, measure_reads};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -105,8 +107,9 @@ async fn intended_differences_are_named_and_others_are_marked() {
         .await;
     }
     bed.both(
-        r#"CREATE TABLE sorted (id text COLLATE "C" PRIMARY KEY); INSERT INTO sorted
-           SELECT chr(65 + n % 2 * 32 + n % 26) || md5(n::text) FROM generate_series(1, 25000) n"#,
+        r#"CREATE TABLE sorted (id text COLLATE "C" PRIMARY KEY, pad char(200) DEFAULT '');
+           INSERT INTO sorted SELECT chr(65 + n % 2 * 32 + n % 26) || md5(n::text)
+           FROM generate_series(1, 25000) n ORDER BY 1"#,
     )
     .await;
     publisher
@@ -160,6 +163,20 @@ async fn intended_differences_are_named_and_others_are_marked() {
     }
     assert_eq!(omitted, BTreeMap::new());
 
+    // Only the table that cannot be compared keeps waiting.
+    let age = "UPDATE walbraid.scrub_tables
+               SET revision = revision + 1, advanced_at = now() - interval '2 h'";
+    subscriber.run(age).await;
+    await_pass(&subscriber).await;
+    let scrub = read_scrub(&pipeline).await;
+    assert_eq!(scrub["waiting_table"], "public.migrated");
+    assert!(scrub["stalled_seconds"].as_f64().unwrap() > 7200.0);
+    let status = pipeline.run(&["status"]).await.stdout;
+    assert!(
+        status.contains("2 hours at table public.migrated"),
+        "{status}"
+    );
+
     for table in ["accepted", "archive", "filtered", "sorted"] {
         subscriber
             .run(&format!(
@@ -176,6 +193,78 @@ async fn intended_differences_are_named_and_others_are_marked() {
     await_pass(&subscriber).await;
     assert_eq!(list_marks(&subscriber).await, "accepted filtered sorted");
     pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn mark_synced_accepts_only_the_rows_that_differ_when_it_runs() {
+    let bed = Bed::new().await;
+    let subscriber = bed.subscriber().await;
+    let change = "UPDATE t SET v = 1 WHERE id = 1";
+    // Each table's name, its damage before the command, and what follows it.
+    let cases = [
+        ("emptied", change, "DELETE FROM t"),
+        (
+            "grown",
+            "INSERT INTO t VALUES (0)",
+            "INSERT INTO t VALUES (-1)",
+        ),
+        ("moved", change, "UPDATE t SET v = (id = 2)::int"),
+        (
+            "same",
+            "DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (0)",
+            "TABLE t",
+        ),
+    ];
+    let run = async |sql: &str, table| {
+        subscriber
+            .run(&sql.replace(" t", &format!(" {table}")))
+            .await
+    };
+    for (table, damage, _) in cases {
+        bed.both(&format!(
+            "CREATE TABLE {table} (id int PRIMARY KEY, v int);
+             INSERT INTO {table} SELECT generate_series(1, 9), 0"
+        ))
+        .await;
+        run(damage, table).await;
+    }
+    let mut config = bed.config();
+    config.set("consumer", "scrub_percent", 80);
+    let mut pipeline = bed.pipeline_with(&config).await;
+    let marking = event("table_out_of_sync");
+    pipeline.consumer().expect_in_log(marking);
+    await_pass(&subscriber).await;
+    assert_eq!(list_marks(&subscriber).await, "emptied grown moved same");
+    pipeline.terminate().await;
+
+    let said = pipeline
+        .run(&["mark-synced", "--all"])
+        .await
+        .expect(0)
+        .stdout;
+    assert!(said.contains("0 changed, 1 missing, 1 extra"), "{said}");
+    for (table, _, damage) in cases {
+        run(damage, table).await;
+    }
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    let marking = event("table_out_of_sync");
+    pipeline.consumer().expect_in_log(marking);
+    await_pass(&subscriber).await;
+    assert_eq!(list_marks(&subscriber).await, "emptied grown moved");
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn a_pass_reads_each_page_about_once_whatever_the_key() {
+    for shape in &KEY_SHAPES {
+        let reads = measure_reads(shape, 100_000).await;
+        assert!(
+            (0.7..=READS_MAX).contains(&reads),
+            "{}: {reads}",
+            shape.name
+        );
+    }
 }
 
 #[tokio::test]

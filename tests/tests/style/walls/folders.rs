@@ -91,9 +91,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src/command/verify",
-        "conversion sample < plan < side < snapshot < standby < align < compare directions \
+        "conversion < plan < side < snapshot < standby < align < scan < compare directions \
          tolerance < outcome recheck row_writer < rounds < accounting earlier in_flight record \
-         repair verdict < planner < scrub",
+         repair verdict < planner < acceptance < scrub",
     ),
     ("cli/src", "args < report < command < demo"),
     (

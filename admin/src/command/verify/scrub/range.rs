@@ -2,17 +2,20 @@
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::sql::quote;
-use walbraid_subscriber::store::scrubs::tables::{DifferenceCounts, ScrubPosition};
+use walbraid_subscriber::store::scrubs::tables::ScrubPosition;
 
 use crate::command::verify::align::ServerPair;
-use crate::command::verify::compare::{self, on_both};
+use crate::command::verify::compare::{self, SearchDepth, TableComparison};
 use crate::command::verify::plan::{ComparedColumn, ComparisonPlan};
 use crate::command::verify::recheck;
-use crate::command::verify::sample::{RowBounds, choose_fraction};
 
 /// The differing rows of each kind that are looked up again by their keys.
 const LOOKUPS_MAX: usize = 100;
-const PAGE_BYTES: f64 = 8192.0;
+/// The pages of a sample, and the keys that are followed from the first row of each.
+const SAMPLE_PAGES: f64 = 8.0;
+const SAMPLE_KEYS: i64 = 40;
+/// The most pages, on average, over which a clustered table spreads the keys for one page.
+const SPREAD_MAX: f64 = 2.0;
 
 /// A key that an index orders on both servers.
 pub(super) struct OrderedKey<'a> {
@@ -41,6 +44,35 @@ impl<'a> OrderedKey<'a> {
             columns,
             types,
         })
+    }
+
+    /// Whether ranges would visit each page about once, as a sample of each server's pages shows.
+    pub(super) async fn is_clustered(&self, pair: &ServerPair<'_>) -> Result<bool, Stop> {
+        // The aliases keep the key's names from meeting the query's own.
+        let aliases = Vec::from_iter((0..self.columns.len()).map(|at| format!("k{at}")));
+        let first = Vec::from_iter(aliases.iter().map(|one| format!("s.{one}"))).join(", ");
+        let own = self.join_columns(|column| format!("r.{}", column.sql()));
+        let aliases = aliases.join(", ");
+        let page = "tableoid || split_part(ctid::text, ',', 1)";
+        for (side, relation) in self.plan.relations.iter().enumerate() {
+            let percent = (100.0 * SAMPLE_PAGES / self.plan.side_pages[side] as f64).min(100.0);
+            let select = format!(
+                "SELECT avg(1 + (n.pages - 1) * s.rows / nullif(n.rows, 0)::float8) AS spread
+                 FROM (SELECT DISTINCT ON (page) *, count(*) OVER (PARTITION BY page) AS rows
+                       FROM (SELECT {page}, {own} FROM {relation} r
+                             TABLESAMPLE SYSTEM ({percent}) REPEATABLE (1)) t (page, {aliases})
+                       ORDER BY page, {aliases}) s,
+                 LATERAL (SELECT count(DISTINCT page) AS pages, count(*) AS rows
+                          FROM (SELECT {page} FROM {relation} r WHERE ({own}) >= ({first})
+                                ORDER BY {own} LIMIT least(s.rows, {SAMPLE_KEYS})) t (page)) n"
+            );
+            let rows = pair.sides()[side].query(&select).await?;
+            let spread: Option<f64> = rows[0].get("spread");
+            if spread.is_none_or(|spread| spread > SPREAD_MAX) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The next range, with at most `rows` rows on each server. A position in another key is reset.
@@ -128,44 +160,32 @@ impl<'a> OrderedKey<'a> {
 /// Whether both servers have the same rows in the plan's range. They are read one after the other,
 /// so that the scrub takes at most one core even if they share a host.
 pub(super) async fn is_equal(pair: &ServerPair<'_>, plan: &ComparisonPlan) -> Result<bool, Stop> {
-    let published = compare::sum_buckets(pair, plan, 0, 1).await?;
-    Ok(published == compare::sum_buckets(pair, plan, 1, 1).await?)
+    let sum = |side| compare::sum_buckets(pair, plan, side, plan.range.as_deref(), 1);
+    Ok(sum(0).await? == sum(1).await?)
 }
 
 /// The differences in a range of keys. `None` if a row only lies in another range, because the
 /// servers order the keys differently.
-pub(super) async fn count_differences(
+pub(super) async fn find_differences(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
-) -> Result<Option<DifferenceCounts>, Stop> {
-    let mut found = compare::find_differences(pair, plan).await?;
-    let mut counts = [0; 3];
-    found.differences.retain(|one| {
-        counts[one.kind as usize] += 1;
-        counts[one.kind as usize] <= LOOKUPS_MAX
-    });
-    compare::read_keys(pair, plan, &mut found.differences).await?;
-    let remaining = recheck::rows(pair, plan, &found.differences)
-        .await?
-        .unwrap_or_default();
-    Ok((remaining.len() >= found.differences.len()).then(|| found.count_differences()))
-}
-
-/// The difference that samples of both tables prove.
-pub(super) async fn compare_sizes(
-    pair: &ServerPair<'_>,
-    plan: &ComparisonPlan,
-) -> Result<DifferenceCounts, Stop> {
-    let bounds = on_both(async |side| {
-        let fraction = choose_fraction(plan.side_pages[side] as f64 * PAGE_BYTES);
-        let rows = plan.sample_rows(side, &format!("TABLESAMPLE SYSTEM ({})", fraction * 100.0));
-        let counts = pair.sides()[side]
-            .query(&format!("SELECT count(*)::float8 AS seen {rows}"))
-            .await?;
-        Ok(RowBounds::of_sample(counts[0].get("seen"), fraction))
-    })
-    .await?;
-    let has_extra = bounds[0].is_below(&bounds[1]);
-    let lacks_rows = bounds[1].is_below(&bounds[0]);
-    Ok(DifferenceCounts([has_extra.into(), 0, lacks_rows.into()]))
+) -> Result<Option<TableComparison>, Stop> {
+    let mut found = compare::find_differences(pair, plan, SearchDepth::All).await?;
+    for same in found
+        .differences
+        .chunk_by_mut(|one, other| one.kind == other.kind)
+    {
+        let length = same.len().min(LOOKUPS_MAX);
+        let first = &mut same[..length];
+        compare::read_keys(pair, plan, first).await?;
+        if recheck::rows(pair, plan, first)
+            .await?
+            .unwrap_or_default()
+            .len()
+            < length
+        {
+            return Ok(None);
+        }
+    }
+    Ok(Some(found))
 }

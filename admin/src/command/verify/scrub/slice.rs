@@ -14,20 +14,25 @@ use walbraid_schemas::sql::work_table::is_work_table;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::scrubs::tables::{self, ScrubTableWriter};
-use walbraid_subscriber::store::scrubs::{self, OmittedTable};
+use walbraid_subscriber::store::scrubs::{self, OmittedTable, PassProgress, ScrubRecord};
+use walbraid_subscriber::store::table_sync::read_unready_progress;
 
-use super::guard::SnapshotGuard;
+use super::ScrubMemory;
+use super::guard::{SNAPSHOT_TIME_MAX, SliceClock, SnapshotGuard};
 use super::listing::{DefinitionStamps, read_estimates, read_stamps};
+use super::method::TableEffort;
 use super::table::{MARKED, MarkChange, PartOutcome, ScrubbedTable, SliceContext};
-use super::{ScrubMemory, is_copying};
 use crate::command::verify::align::ServerPair;
 use crate::command::verify::compare::on_both;
 use crate::command::verify::planner::TablePlanner;
 use crate::command::verify::record::build_mark;
+use crate::servers::session::Session;
 use crate::servers::subscriber::marks::read as read_with_pending;
 
 /// No range begins after the snapshots have been open for this long.
 const STAGE_TIME: Duration = Duration::from_secs(1);
+/// Up to this much of the wait for the consumer counts as work.
+const ALIGNMENT_WORK_MAX: Duration = Duration::from_secs(1);
 /// The number of tables that one slice can mark.
 const SUSPECTS_MAX: usize = 100;
 
@@ -35,27 +40,29 @@ pub(super) struct ScrubSlice<'a> {
     context: SliceContext<'a>,
     memory: &'a mut ScrubMemory,
     planner: TablePlanner<'a>,
-    guard: SnapshotGuard<'a>,
     /// In the order of their turns.
     tables: Vec<ScrubbedTable>,
     /// The published tables that the subscriber lacks.
     absent: Vec<TableName>,
     /// The tables with a mark that explains any difference.
     explained: HashSet<TableName>,
-    has_advanced: bool,
+    /// The tables that await a copy.
+    unready: HashSet<TableName>,
 }
 
 impl<'a> ScrubSlice<'a> {
     pub(super) async fn open(
         pair: &'a ServerPair<'a>,
         memory: &'a mut ScrubMemory,
-        pass: i64,
+        clock: &'a SliceClock,
+        record: &ScrubRecord,
     ) -> Result<Self, Stop> {
         let mut slice = Self {
-            guard: SnapshotGuard::prepare(pair).await?,
             context: SliceContext {
                 pair,
-                pass,
+                guard: SnapshotGuard::prepare(pair, clock).await?,
+                pass: record.pass,
+                is_whole_deferred: record.is_whole_deferred,
                 now: scrubs::read_clock(&pair.control).await?,
                 lsn: None,
             },
@@ -64,10 +71,10 @@ impl<'a> ScrubSlice<'a> {
             tables: Vec::new(),
             absent: Vec::new(),
             explained: HashSet::new(),
-            has_advanced: false,
+            unready: HashSet::new(),
         };
         slice.list_tables().await?;
-        slice.note_marks(marks::read(&pair.control, &pair.config.stream).await?);
+        slice.read_exemptions(&pair.control).await?;
         Ok(slice)
     }
 
@@ -94,14 +101,18 @@ impl<'a> ScrubSlice<'a> {
             listing.short.extend(looks_short.then_some(target.oid));
             // A table that seems to have lost its rows does not wait for its turn.
             let is_urgent = looks_short && !were_short.contains(&target.oid);
-            record.turn_at.take_if(|_| is_urgent);
+            if is_urgent {
+                (record.turn_at, record.pass) = (None, 0);
+            }
+            let needs_storing = is_urgent || record.advanced_at.is_none();
+            record.advanced_at.get_or_insert(self.context.now);
             self.tables.push(ScrubbedTable {
                 name,
                 oids: [source.oid, target.oid],
                 place,
                 estimated_rows: source.rows.max(1),
                 record,
-                needs_storing: is_urgent,
+                needs_storing,
                 is_marked: false,
                 is_unverified: false,
                 mark_change: None,
@@ -109,6 +120,15 @@ impl<'a> ScrubSlice<'a> {
         }
         self.tables
             .sort_by_cached_key(|one| (one.record.turn_at, !listing.short.contains(&one.oids[1])));
+        Ok(())
+    }
+
+    async fn read_exemptions(&mut self, subscriber: &Session) -> Result<(), Stop> {
+        let stream = &self.context.pair.config.stream;
+        self.note_marks(marks::read(subscriber, stream).await?);
+        let copies = read_unready_progress(subscriber, stream).await?;
+        self.unready
+            .extend(copies.into_iter().map(|copy| copy.table));
         Ok(())
     }
 
@@ -136,11 +156,11 @@ impl<'a> ScrubSlice<'a> {
             pair.sides()[side].share().await
         })
         .await?;
-        let guard = self.guard;
-        let unequal = guard
+        let guard = self.context.guard;
+        let undecided = guard
             .watch_work(self.compare_tables((0..self.tables.len()).collect()))
             .await?;
-        let suspects = guard.watch_work(self.compare_aligned(unequal)).await?;
+        let suspects = guard.watch_work(self.compare_aligned(undecided)).await?;
         for at in &suspects {
             self.tables[*at].record.turn_at = None;
         }
@@ -159,13 +179,12 @@ impl<'a> ScrubSlice<'a> {
         let suspects = Vec::from_iter(
             (0..self.tables.len()).filter(|at| stamps.contains_key(&self.tables[*at].oids)),
         );
-        let guard = self.guard;
+        let guard = self.context.guard;
         for at in guard.watch_work(self.compare_aligned(suspects)).await? {
             let table = &mut self.tables[at];
             if read_stamps(pair, &[table.oids]).await?.get(&table.oids) == stamps.get(&table.oids) {
                 table.leave_out(self.context, MARKED);
                 table.mark_change = self.context.lsn.map(MarkChange::Add);
-                self.has_advanced = true;
             }
         }
         Ok(())
@@ -177,21 +196,24 @@ impl<'a> ScrubSlice<'a> {
         }
         let pair = self.context.pair;
         let rest = |reason: &str| Stop::new(StopKind::WaitTimedOut, reason);
+        let clock = self.context.guard.clock;
+        let began = Instant::now();
+        clock.allow(pair.options.timeout + SNAPSHOT_TIME_MAX);
         let lsn = Box::pin(pair.align(None)).await;
+        clock.allow(SNAPSHOT_TIME_MAX);
+        let waited = began.elapsed().saturating_sub(ALIGNMENT_WORK_MAX);
+        clock.waited.update(|time| time + waited);
         self.context.lsn =
             Some(lsn.map_err(|stop| rest(stop.detail.as_ref().unwrap_or(&stop.message)))?);
-        let snapshot = pair.subscriber.main();
-        if is_copying(pair.config, snapshot).await? || pair.is_in_doubt.get() {
+        if pair.is_in_doubt.get() {
             pair.end().await?;
-            return Err(rest(
-                "a table is being copied, or a commit may be waiting for a standby",
-            ));
+            return Err(rest("a commit may be waiting for a standby"));
         }
-        self.note_marks(marks::read(snapshot, &pair.config.stream).await?);
+        self.read_exemptions(pair.subscriber.main()).await?;
         self.compare_tables(queue).await
     }
 
-    /// Uses the open snapshots, and ends them. Returns the tables that differ.
+    /// Uses the open snapshots, and ends them. Returns the tables that differ, or may differ.
     async fn compare_tables(&mut self, mut queue: Vec<usize>) -> Result<Vec<usize>, Stop> {
         let began = Instant::now();
         let mut outcomes = vec![PartOutcome::Advanced; self.tables.len()];
@@ -203,34 +225,37 @@ impl<'a> ScrubSlice<'a> {
         }
         for &at in &queue {
             while outcomes[at] == PartOutcome::Advanced
-                && self.is_due(&self.tables[at])
+                && self.tables[at].is_due(self.context)
                 && began.elapsed() < STAGE_TIME
             {
                 outcomes[at] = Box::pin(self.take_turn(at)).await?;
             }
         }
         self.context.pair.end().await?;
-        queue.retain(|at| outcomes[*at] == PartOutcome::Different);
+        queue.retain(|at| {
+            matches!(
+                outcomes[*at],
+                PartOutcome::Different | PartOutcome::Undecided
+            )
+        });
         Ok(queue)
-    }
-
-    fn is_due(&self, table: &ScrubbedTable) -> bool {
-        table.record.pass < self.context.pass
     }
 
     /// Compares the next part of a table. Fails only if a session is lost.
     async fn take_turn(&mut self, at: usize) -> Result<PartOutcome, Stop> {
         let context = self.context;
-        let was_due = self.is_due(&self.tables[at]);
         let table = &mut self.tables[at];
         let listing = &self.memory.listing;
         let effort = self.memory.efforts.entry(table.oids[1]).or_default();
         let began = Instant::now();
         table.needs_storing = true;
-        table.record.turn_at = Some(context.now);
+        let earlier_turn = table.record.turn_at.replace(context.now);
         let compared = async {
             if self.explained.contains(&table.name) {
                 return Ok(table.leave_out(context, MARKED));
+            }
+            if self.unready.contains(&table.name) {
+                return Ok(table.leave_out(context, "it was being copied"));
             }
             let Some(planned) = self
                 .planner
@@ -260,13 +285,14 @@ impl<'a> ScrubSlice<'a> {
                 outcome
             }
         };
-        self.has_advanced |=
-            was_due && matches!(outcome, PartOutcome::Advanced | PartOutcome::Finished);
+        // It keeps its place until it has had a turn at one LSN.
+        if outcome == PartOutcome::Undecided {
+            table.record.turn_at = earlier_turn;
+        }
         Ok(outcome)
     }
 
-    /// Returns whether the pass has advanced.
-    pub(super) async fn store_results(mut self) -> Result<bool, Stop> {
+    pub(super) async fn store_results(mut self) -> Result<(), Stop> {
         let pair = self.context.pair;
         let sql = &pair.control;
         let stream = &pair.config.stream;
@@ -294,7 +320,7 @@ impl<'a> ScrubSlice<'a> {
                 None => {}
             }
         }
-        let is_finished = !self.tables.iter().any(|one| self.is_due(one));
+        let is_finished = !self.tables.iter().any(|one| one.is_due(self.context));
         let compared_at = self
             .tables
             .iter()
@@ -308,13 +334,29 @@ impl<'a> ScrubSlice<'a> {
         )
         .await?;
         if is_finished {
-            self.memory.efforts.clear();
+            let listed = HashSet::<u32>::from_iter(self.tables.iter().map(|one| one.oids[1]));
+            let efforts = &mut self.memory.efforts;
+            efforts.retain(|relation, _| listed.contains(relation));
+            efforts.values_mut().for_each(TableEffort::begin_pass);
             self.memory.listing.expire();
             self.context.pass += 1;
         }
-        scrubs::store_pass(sql, stream, self.context.pass, self.estimate_share()).await?;
-        sql.run("COMMIT").await?;
-        Ok(self.has_advanced || is_finished)
+        scrubs::store_pass(sql, stream, self.measure_progress()).await?;
+        sql.run("COMMIT").await
+    }
+
+    fn measure_progress(&self) -> PassProgress {
+        let waiting = self
+            .tables
+            .iter()
+            .filter(|one| one.record.advanced_at.is_some());
+        let longest = waiting.min_by_key(|one| one.record.advanced_at);
+        PassProgress {
+            pass: self.context.pass,
+            share: self.estimate_share(),
+            waiting_table: longest.map(|one| one.name.to_string()),
+            waiting_since: longest.and_then(|one| one.record.advanced_at),
+        }
     }
 
     fn list_omitted(&self) -> Vec<OmittedTable> {
@@ -340,7 +382,7 @@ impl<'a> ScrubSlice<'a> {
         let mut total = 1;
         for table in &self.tables {
             let rows = table.estimated_rows;
-            done += if self.is_due(table) {
+            done += if table.is_due(self.context) {
                 table.record.position.rows.min(rows)
             } else {
                 rows

@@ -36,6 +36,20 @@ impl DifferenceCounts {
     }
 }
 
+/// The differences of a table that the user has accepted.
+pub struct AcceptedDifferences {
+    pub counts: DifferenceCounts,
+    /// A number for the key and the kind of each. `None` if there are too many.
+    pub rows: Option<Vec<i64>>,
+}
+
+impl AcceptedDifferences {
+    pub const NONE: Self = Self {
+        counts: DifferenceCounts::NONE,
+        rows: Some(Vec::new()),
+    };
+}
+
 /// An unfinished comparison of a table. It holds row values.
 #[derive(Clone, Default)]
 pub struct ScrubPosition {
@@ -59,6 +73,8 @@ pub struct ScrubTableRecord {
     pub pass: i64,
     /// When it last had a turn. Without a time, it is next.
     pub turn_at: Option<SystemTime>,
+    /// When its comparison last advanced, or rested by design.
+    pub advanced_at: Option<SystemTime>,
     /// The start of its last comparison, if that covered all rows.
     pub compared_at: Option<SystemTime>,
     pub position: ScrubPosition,
@@ -69,13 +85,17 @@ pub struct ScrubTableRecord {
 
 /// The records by the table's OID on the subscriber.
 pub async fn read(sql: &Sql, stream: &str) -> Result<HashMap<u32, ScrubTableRecord>, Failure> {
-    let select = "SELECT * FROM walbraid.scrub_tables_writer WHERE stream = $1";
+    let select = "
+        SELECT relation, revision, pass, turn_at, advanced_at, compared_at, started_at, key_columns,
+               last_key, end_key, rows, seen, accepted, note
+        FROM walbraid.scrub_tables_writer WHERE stream = $1";
     let mut records = HashMap::new();
     for row in sql.query(select, &[&stream]).await? {
         let record = ScrubTableRecord {
             revision: row.try_get("revision")?,
             pass: row.try_get("pass")?,
             turn_at: row.try_get("turn_at")?,
+            advanced_at: row.try_get("advanced_at")?,
             compared_at: row.try_get("compared_at")?,
             position: ScrubPosition {
                 started_at: row.try_get("started_at")?,
@@ -93,12 +113,24 @@ pub async fn read(sql: &Sql, stream: &str) -> Result<HashMap<u32, ScrubTableReco
     Ok(records)
 }
 
+/// The [`AcceptedDifferences::rows`] of a table.
+pub async fn read_accepted_rows(
+    sql: &Sql,
+    stream: &str,
+    relation: u32,
+) -> Result<Option<Vec<i64>>, Failure> {
+    let select = "SELECT accepted_rows FROM walbraid.scrub_tables_writer
+                  WHERE stream = $1 AND relation = $2";
+    let row = sql.query_opt(select, &[&stream, &relation]).await?;
+    Ok(row.map_or(Ok(None), |row| row.try_get("accepted_rows"))?)
+}
+
 const STORE: &str = "
 INSERT INTO walbraid.scrub_tables_writer AS t
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)
 ON CONFLICT (stream, relation) DO UPDATE
 SET pass = $4, turn_at = $5, started_at = $6, compared_at = $7, key_columns = $8, last_key = $9,
-    end_key = $10, rows = $11, seen = $12, accepted = $13, note = $14
+    end_key = $10, rows = $11, seen = $12, accepted = $13, note = $14, advanced_at = $15
 WHERE t.revision = $3";
 
 /// Stores the records of one stream.
@@ -144,6 +176,7 @@ impl<'a> ScrubTableWriter<'a> {
             &position.seen.0.as_slice() as _,
             &record.accepted.0.as_slice() as _,
             &note as _,
+            &record.advanced_at as _,
         ];
         Ok(self.sql.execute(&self.statement, &values).await? == 1)
     }
@@ -154,18 +187,20 @@ pub async fn restart_table(
     sql: &Sql,
     stream: &str,
     table: &TableName,
-    accepted: DifferenceCounts,
+    accepted: &AcceptedDifferences,
 ) -> Result<(), Failure> {
     let insert = "
-        INSERT INTO walbraid.scrub_tables_writer AS t (stream, relation, accepted)
-        SELECT $1, c.oid, $4 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        INSERT INTO walbraid.scrub_tables_writer AS t (stream, relation, accepted, accepted_rows)
+        SELECT $1, c.oid, $4, $5 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
         WHERE nspname = $2::text::name AND relname = $3::text::name
         ON CONFLICT (stream, relation) DO UPDATE
-        SET revision = t.revision + 1, accepted = $4, pass = 0, turn_at = NULL, started_at = NULL,
-            last_key = '{}', end_key = '{}', rows = 0, seen = '{0,0,0}', note = NULL";
+        SET revision = t.revision + 1, accepted = $4, accepted_rows = $5, pass = 0, turn_at = NULL,
+            started_at = NULL, last_key = '{}', end_key = '{}', rows = 0, seen = '{0,0,0}',
+            note = NULL";
     let schema = escaped(sql.server_encoding(), &table.schema);
     let name = escaped(sql.server_encoding(), &table.name);
-    sql.execute(insert, &[&stream, &schema, &name, &accepted.0.as_slice()])
+    let counts = accepted.counts.0.as_slice();
+    sql.execute(insert, &[&stream, &schema, &name, &counts, &accepted.rows])
         .await?;
     Ok(())
 }

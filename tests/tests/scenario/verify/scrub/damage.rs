@@ -1,4 +1,4 @@
-//! One row is damaged on the subscriber, while the publisher writes and migrates.
+//! One row of some tables is damaged on the subscriber, while the publisher writes and migrates.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -6,25 +6,33 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use walbraid_tests::proxy::Proxy;
 use walbraid_tests::soak;
 use walbraid_tests::wait::moment;
 
 use super::*;
 use crate::ddl::replicating;
 
-/// Each table's name, the type of `k`, the rest of its definition, and its number of rows.
-const TABLES: [(&str, &str, &str, u32); 7] = [
-    ("small", "text", ", PRIMARY KEY (n))", 50),
-    ("large", "text", ", PRIMARY KEY (n))", 25_000),
+/// Each table's name, the type of `k`, the rest of its definition, and its number of rows. The
+/// tables with 25,000 rows are too large for one query.
+const TABLES: [(&str, &str, &str, u32); 9] = [
     ("by_text", "text", ", PRIMARY KEY (k))", 25_000),
-    ("by_uuid", "uuid", ", PRIMARY KEY (k))", 25_000),
     ("by_two", "text", ", PRIMARY KEY (k, n))", 25_000),
+    ("by_two_in_order", "text", ", PRIMARY KEY (n, k))", 25_000),
+    ("by_uuid", "uuid", ", PRIMARY KEY (k))", 25_000),
     (
         "keyless",
         "text",
         "); ALTER TABLE keyless REPLICA IDENTITY FULL",
         2_000,
     ),
+    (
+        "keyless_large",
+        "text",
+        "); ALTER TABLE keyless_large REPLICA IDENTITY FULL",
+        25_000,
+    ),
+    ("large", "text", ", PRIMARY KEY (n))", 25_000),
     (
         "parted",
         "text",
@@ -33,7 +41,11 @@ const TABLES: [(&str, &str, &str, u32); 7] = [
          CREATE TABLE part1 PARTITION OF parted FOR VALUES WITH (MODULUS 2, REMAINDER 1)",
         25_000,
     ),
+    ("small", "text", ", PRIMARY KEY (n))", 50),
 ];
+
+/// Each way to and from Kafka takes this long, so the stream lags by at least twice as much.
+const KAFKA_DELAY: Duration = Duration::from_secs(2);
 
 /// Writes only rows with negative numbers, so that no damage is overwritten.
 async fn write_and_migrate(publisher: &Session, seed: u64, is_done: &Cell<bool>) {
@@ -60,44 +72,72 @@ async fn write_and_migrate(publisher: &Session, seed: u64, is_done: &Cell<bool>)
     }
 }
 
-async fn damage_and_repair(pipeline: &Pipeline, subscriber: &Session, seed: u64) {
+/// Damages about two thirds of the tables, and returns their names.
+async fn damage_tables(subscriber: &Session, seed: u64) -> Vec<&'static str> {
     let mut random = StdRng::seed_from_u64(seed);
-    let (table, key_type, _, rows) = *TABLES.choose(&mut random).unwrap();
-    let n = random.random_range(1..=rows);
-    let copy = if table == "keyless" {
-        "n, k".to_owned()
-    } else {
-        format!("0, md5('0')::{key_type}")
-    };
-    let damages = [
-        format!("DELETE FROM {table} WHERE n = {n}"),
-        format!("UPDATE {table} SET v = v + 1 WHERE n = {n}"),
-        format!("INSERT INTO {table} (n, k) SELECT {copy} FROM {table} WHERE n = {n}"),
-    ];
-    let damage = damages.choose(&mut random).unwrap();
-    eprintln!("seed {seed}: {damage}");
-    subscriber.run(damage).await;
-    await_pass(subscriber).await;
-    assert_eq!(list_marks(subscriber).await, table);
-    // A migration can make a repair fail.
-    until("the table is repaired", PATIENCE, async || {
-        let repair = pipeline
-            .run(&["verify", "--repair", "--yes", "--table", table])
-            .await;
-        (repair.code == 0).then_some(())
-    })
-    .await;
+    let mut damaged = Vec::new();
+    for (table, key_type, _, rows) in TABLES {
+        let n = random.random_range(1..=rows);
+        let copy = if table.starts_with("keyless") {
+            "n, k".to_owned()
+        } else {
+            format!("0, md5('0')::{key_type}")
+        };
+        let damages = [
+            format!("DELETE FROM {table} WHERE n = {n}"),
+            format!("UPDATE {table} SET v = v + 1 WHERE n = {n}"),
+            format!("INSERT INTO {table} (n, k) SELECT {copy} FROM {table} WHERE n = {n}"),
+        ];
+        if damaged.is_empty() || random.random_ratio(2, 3) {
+            let damage = damages.choose(&mut random).unwrap();
+            eprintln!("seed {seed}: {damage}");
+            subscriber.run(damage).await;
+            damaged.push(table);
+        }
+    }
+    damaged
+}
+
+async fn repair_tables(pipeline: &Pipeline, subscriber: &Session, damaged: &[&str]) {
+    assert_eq!(list_marks(subscriber).await, damaged.join(" "));
+    for table in damaged {
+        // A migration can make a repair fail.
+        until("the table is repaired", PATIENCE, async || {
+            let repair = ["verify", "--repair", "--yes", "--table", table];
+            (pipeline.run(&repair).await.code == 0).then_some(())
+        })
+        .await;
+    }
     assert_eq!(list_marks(subscriber).await, "");
 }
 
+/// Damages tables without lag and with it. Returns the number of marks that were due.
+async fn play_seed(pipeline: &Pipeline, subscriber: &Session, kafka: &Proxy, seed: u64) -> usize {
+    let damaged = damage_tables(subscriber, seed).await;
+    await_pass(subscriber).await;
+    repair_tables(pipeline, subscriber, &damaged).await;
+
+    kafka.pass(KAFKA_DELAY);
+    moment(2 * KAFKA_DELAY).await;
+    let lagging = damage_tables(subscriber, !seed).await;
+    // A pass leaves a table out if its migrations stay in flight for long.
+    let count = lagging.len();
+    let are_marked = format!("SELECT count(*) >= {count} FROM walbraid.out_of_sync");
+    until_true(subscriber, &are_marked).await;
+    kafka.pass(Duration::ZERO);
+    repair_tables(pipeline, subscriber, &lagging).await;
+    damaged.len() + count
+}
+
 #[tokio::test]
-async fn the_next_pass_names_the_damaged_table_and_no_other() {
+async fn the_next_pass_names_the_damaged_tables_and_no_other() {
     let bed = Bed::new().await;
     let publisher = bed.publisher().await;
     let subscriber = bed.subscriber().await;
     for (table, key_type, rest, rows) in TABLES {
         bed.both(&format!(
-            "CREATE TABLE {table} (n int, k {key_type}, v int DEFAULT 0, w int {rest};
+            "CREATE TABLE {table} (n int, k {key_type}, v int DEFAULT 0, w int,
+                                   pad char(150) DEFAULT '' {rest};
              INSERT INTO {table}
              SELECT n, md5(n::text)::{key_type} FROM generate_series(1, {rows}) n"
         ))
@@ -111,24 +151,28 @@ async fn the_next_pass_names_the_damaged_table_and_no_other() {
     let mut config = replicating(&bed);
     config.text("snapshot", "mode", "as_needed");
     config.set("consumer", "scrub_percent", 60);
+    let kafka = Proxy::to_kafka(&bed.topic.kafka).await;
+    config.text("kafka", "bootstrap.servers", &kafka.address());
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline
         .consumer()
         .expect_in_log(event("table_out_of_sync"));
     let is_done = Cell::new(false);
-    let seeds = soak::seeds(20);
+    let seeds = soak::seeds(5);
     let damage = async {
+        let mut marks = 0;
         for seed in seeds.clone() {
-            damage_and_repair(&pipeline, &subscriber, seed).await;
+            marks += play_seed(&pipeline, &subscriber, &kafka, seed).await;
         }
         is_done.set(true);
+        marks
     };
-    tokio::join!(
+    let ((), marks) = tokio::join!(
         write_and_migrate(&publisher, *seeds.start(), &is_done),
         damage
     );
     // A false mark could have come and gone between two checks.
-    assert!(pipeline.consumer().count_in_log("the scrub found") <= seeds.count());
+    assert!(pipeline.consumer().count_in_log("the scrub found") <= marks);
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;
