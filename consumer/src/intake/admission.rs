@@ -1,15 +1,10 @@
 //! Decides which transactions reach the engine: `verify` can hold them, and `skip` can divert them.
 
-use std::time::Duration;
-
 use tokio::time::Instant;
 use walbraid_schemas::{Envelope, Lsn, Part};
 use walbraid_subscriber::conflicts::SkipRequest;
 use walbraid_subscriber::hold::Request;
 use walbraid_subscriber::hold::gate::{HoldGate, HoldPoll};
-
-/// How often the gate is polled during and shortly after a hold.
-const ALERT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The hold gate and the requested skips of one bundle.
 pub(crate) struct Admission {
@@ -59,7 +54,6 @@ impl Admission {
 
     /// When to poll next, if a hold makes that urgent.
     pub(super) fn urgent_poll_at(&self) -> Option<Instant> {
-        let is_alert = self.gate.is_alert();
-        is_alert.then(|| Instant::now() + ALERT_POLL_INTERVAL)
+        Some(Instant::now() + self.gate.choose_interval()?)
     }
 }

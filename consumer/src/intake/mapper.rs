@@ -392,6 +392,7 @@ impl RecordMapper {
             }
             if self.catalog.change_count() == change_count {
                 if self.admission.admits(envelope) {
+                    self.hasten_poll(envelope);
                     return Ok(targets);
                 }
                 Box::pin(self.withhold(envelope, outlet)).await?;

@@ -241,6 +241,8 @@ impl<'a> ServerPair<'a> {
         request: &mut Request,
         lock: Option<&str>,
     ) -> Result<Progress, AlignmentAbort> {
+        // An idle consumer looks for the request when this heartbeat arrives.
+        progress::request_heartbeat(self.config, &self.source).await;
         self.until(request, |_, _| false, |_, _| true).await?;
         request.phase = Phase::Pause;
         self.until(request, |_, _| true, |_, _| true).await?;
@@ -292,6 +294,7 @@ impl<'a> ServerPair<'a> {
     ) -> Result<Vec<Answer>, AlignmentAbort> {
         let mut renew = request.phase != Phase::Advance;
         let (mut last, mut since) = (None, Instant::now());
+        let began = since;
         let heartbeat = Duration::from_millis(self.config.producer.intervals.heartbeat_interval_ms);
         loop {
             let gates = request
@@ -323,7 +326,8 @@ impl<'a> ServerPair<'a> {
                     "The consumer is blocked, or is an older version.",
                 ));
             }
-            sleep(POLL).await;
+            // Most phases take only a few round trips.
+            sleep(POLL.min(began.elapsed() / 4)).await;
         }
     }
 }

@@ -244,7 +244,10 @@ pub(super) async fn sum_sides(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
 ) -> Result<BucketSums, Stop> {
-    let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
+    let buckets = match plan.is_tiny() {
+        true => 1,
+        false => (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize,
+    };
     let range = plan.range.as_deref();
     let sums = on_both(async |side| sum_buckets(pair, plan, side, range, buckets).await);
     sums.await.map(BucketSums)
@@ -360,7 +363,10 @@ pub(super) async fn table(
         listed
     };
     read_keys(pair, plan, &mut found.differences[..named]).await?;
-    Ok((!was_rewritten(pair, plan).await?).then_some(found))
+    // One query sees a rewritten table either as it was, or as empty.
+    let is_one_query = plan.is_tiny() && plan.is_partitioned == [false; 2];
+    let is_whole = is_one_query && found.counts == [0; 3] && found.rows[0] > 0;
+    Ok((is_whole || !was_rewritten(pair, plan).await?).then_some(found))
 }
 
 /// Cancels equal rows, and pairs up what remains of each key.

@@ -62,8 +62,7 @@ pub struct ComparisonPlan {
     /// A rule of the subscriber's table that fires in replica mode.
     pub(super) rule: Option<String>,
     pub(super) has_key: bool,
-    /// Whether the publisher's table has partitions.
-    pub(super) is_partitioned: bool,
+    pub(super) is_partitioned: [bool; 2],
     /// The size on both servers together.
     pub pages: u64,
     pub(super) side_pages: [u64; 2],
@@ -78,6 +77,11 @@ impl ComparisonPlan {
         self.columns
             .iter()
             .filter(|column| column.is_key || !self.has_key)
+    }
+
+    /// Whether reading it takes about as long as a query's round trip.
+    pub(super) fn is_tiny(&self) -> bool {
+        self.pages <= TINY_PAGES_MAX
     }
 
     /// `FROM ... WHERE ...` for the rows to compare.
@@ -201,3 +205,5 @@ impl DirectHash {
 
 /// Bounds the nesting of a hash expression.
 pub(super) const DIRECT_COLUMNS_MAX: usize = 100;
+
+const TINY_PAGES_MAX: u64 = 256;

@@ -235,7 +235,7 @@ fn build(
         own_columns: own_columns.collect(),
         unchecked_columns,
         rule: target.get("rule"),
-        is_partitioned: source.get("partitioned"),
+        is_partitioned: [source, target].map(|row| row.get("partitioned")),
         oids: [source, target].map(|row| row.get("oid")),
         relations: [(0, source), (1, target)].map(|(side, row)| {
             let only = if row.get("partitioned") { "" } else { "ONLY " };

@@ -1,9 +1,12 @@
 //! Compares the pending tables, and again those that were truncated or rewritten meanwhile.
 
-use std::time::Duration;
+use std::cell::OnceCell;
+use std::time::{Duration, SystemTime};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 use walbraid_consumer::table_sync::{self, OtherWriters};
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::scrubs;
 use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
@@ -16,6 +19,9 @@ use super::tolerance::RowTolerance;
 
 /// How often a table is compared again because it was truncated or rewritten meanwhile.
 const ROUNDS_MAX: u32 = 10;
+
+/// The tiny tables whose queries are sent together, so that neither server waits for the other.
+const PIPELINED_MAX: usize = 16;
 
 /// The time for all optional tables together.
 const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(2);
@@ -46,7 +52,7 @@ pub(super) async fn compare_pending(
     let config = pair.config;
     let writers =
         OtherWriters::read(&pair.control, &config.stream, &config.consumer.replication).await?;
-    let mut deadline = None;
+    let deadline = OnceCell::new();
     for round in 1..=ROUNDS_MAX {
         let mut pending = Vec::from_iter(
             tables
@@ -71,51 +77,87 @@ pub(super) async fn compare_pending(
         let compared_at = scrubs::read_clock(pair.subscriber.main()).await?;
         let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
         copies.retain(|copy| copy.state != table_sync::State::Ready);
-        for table in &mut pending {
-            let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {
-                continue;
-            };
-            let busy = |why: &str| {
-                Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
-                    .hint("Run walbraid wait, and then verify it again.")
-            };
-            let sums = if copies.iter().any(|copy| copy.table == *name) {
-                Some(Err(busy("is still being copied")))
-            } else if table.is_optional {
-                let deadline = deadline.get_or_insert_with(|| Instant::now() + OPTIONAL_TIME_MAX);
-                sum_until(pair, plan, *deadline).await
-            } else {
-                Some(compare::sum_sides(pair, plan).await)
-            };
-            let Some(sums) = sums else {
-                table.status = VerifyStatus::Postponed;
-                continue;
-            };
-            let compared = async { compare::table(pair, plan, sums?).await }.await;
-            match compared {
-                Ok(Some(comparison)) => {
-                    let mut counts = comparison.count_differences();
-                    // --ignore-extra does not count these rows.
-                    if comparison.rows[1] > comparison.rows[0] {
-                        counts = counts.combine(DifferenceCounts::EXTRA, i64::max);
-                    }
-                    table.is_as_intended = counts == DifferenceCounts::NONE
-                        || RowTolerance::find_inherent(pair, plan, &writers)
-                            .await
-                            .limits
-                            .contains(counts);
-                    table.compared_at = Some(compared_at);
-                    table.record(comparison);
-                }
-                // No earlier result stands for a table that has been rewritten.
-                Ok(None) if round < ROUNDS_MAX => table.is_optional = false,
-                Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
-                Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
-                Err(stop) => table.fail(stop),
-            }
+        let round = ComparisonRound {
+            pair,
+            writers: &writers,
+            deadline: &deadline,
+            unready: copies.into_iter().map(|copy| copy.table).collect(),
+            compared_at,
+            is_last: round == ROUNDS_MAX,
+        };
+        let is_tiny = |one: &mut &mut VerifyOutcome| {
+            !one.is_optional && one.plan.as_ref().is_some_and(ComparisonPlan::is_tiny)
+        };
+        stream::iter(pending.extract_if(.., is_tiny))
+            .map(Ok)
+            .try_for_each_concurrent(PIPELINED_MAX, |table| round.compare_table(table))
+            .await?;
+        for table in pending {
+            round.compare_table(table).await?;
         }
         pair.end().await?;
     }
     pair.meter.finish();
     Ok(lsn)
+}
+
+/// The comparison of tables under one pair of snapshots.
+struct ComparisonRound<'a> {
+    pair: &'a ServerPair<'a>,
+    writers: &'a OtherWriters,
+    /// The end of the time for optional tables, from the first one on.
+    deadline: &'a OnceCell<Instant>,
+    unready: Vec<TableName>,
+    compared_at: SystemTime,
+    is_last: bool,
+}
+
+impl ComparisonRound<'_> {
+    /// Fails only if a server is lost. The table stays pending if it needs new snapshots.
+    async fn compare_table(&self, table: &mut VerifyOutcome) -> Result<(), Stop> {
+        let pair = self.pair;
+        let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {
+            return Ok(());
+        };
+        let busy = |why: &str| {
+            Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
+                .hint("Run walbraid wait, and then verify it again.")
+        };
+        let sums = if self.unready.contains(name) {
+            Some(Err(busy("is still being copied")))
+        } else if table.is_optional {
+            let deadline = self
+                .deadline
+                .get_or_init(|| Instant::now() + OPTIONAL_TIME_MAX);
+            sum_until(pair, plan, *deadline).await
+        } else {
+            Some(compare::sum_sides(pair, plan).await)
+        };
+        let Some(sums) = sums else {
+            table.status = VerifyStatus::Postponed;
+            return Ok(());
+        };
+        match async { compare::table(pair, plan, sums?).await }.await {
+            Ok(Some(comparison)) => {
+                let mut counts = comparison.count_differences();
+                // --ignore-extra does not count these rows.
+                if comparison.rows[1] > comparison.rows[0] {
+                    counts = counts.combine(DifferenceCounts::EXTRA, i64::max);
+                }
+                table.is_as_intended = counts == DifferenceCounts::NONE
+                    || RowTolerance::find_inherent(pair, plan, self.writers)
+                        .await
+                        .limits
+                        .contains(counts);
+                table.compared_at = Some(self.compared_at);
+                table.record(comparison);
+            }
+            // No earlier result stands for a table that has been rewritten.
+            Ok(None) if !self.is_last => table.is_optional = false,
+            Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
+            Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
+            Err(stop) => table.fail(stop),
+        }
+        Ok(())
+    }
 }

@@ -180,15 +180,12 @@ impl VerifySide {
         if let Some(range) = range {
             return Self::stream_rows(self.main(), &query(range), receive).await;
         }
-        let oid = plan.oids[side];
         let name = &plan.name.to_string();
-        let sizes = self
-            .query(&format!(
-            "SELECT coalesce(pg_relation_size(relid), 0) / current_setting('block_size')::int
-             FROM (SELECT {oid}::oid UNION SELECT relid FROM pg_partition_tree({oid})) AS t (relid)"
-        ))
-            .await?;
-        let sizes = Vec::from_iter(sizes.iter().map(|row| row.get::<_, i64>(0).unsigned_abs()));
+        // The last range has no end, so a size may be outdated.
+        let sizes = match plan.is_partitioned[side] {
+            true => self.measure_partitions(plan.oids[side]).await?,
+            false => vec![plan.side_pages[side]],
+        };
         let next = Cell::new(Some(0));
         let work = async |session: &Session| {
             while let Some(first) = next.get() {
@@ -213,6 +210,19 @@ impl VerifySide {
             .await
             .into_iter()
             .collect()
+    }
+
+    /// The pages of each partition.
+    async fn measure_partitions(&self, oid: u32) -> Result<Vec<u64>, Stop> {
+        let select = format!(
+            "SELECT coalesce(pg_relation_size(relid), 0) / current_setting('block_size')::int
+                 AS pages FROM pg_partition_tree({oid})"
+        );
+        let rows = self.query(&select).await?;
+        let pages = rows
+            .iter()
+            .map(|row| row.get::<_, i64>("pages").unsigned_abs());
+        Ok(pages.collect())
     }
 
     /// Whether the table's files or partitions differ from those in the snapshot's catalog.

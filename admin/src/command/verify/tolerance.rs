@@ -44,7 +44,7 @@ impl RowTolerance {
         if !published.is_mirrored {
             // Several publications can give each partition or row its own operations.
             let is_uniform = pair.config.producer.publisher.publications.len() == 1
-                || !plan.is_partitioned && published.row_filter.is_none();
+                || !plan.is_partitioned[0] && published.row_filter.is_none();
             let is_archive =
                 is_uniform && published.publishes("INSERT") && published.publishes("UPDATE");
             return if is_archive {

@@ -13,6 +13,7 @@ use futures_util::future::{OptionFuture, join, join3};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_schemas::{Body, Envelope};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::hold::Request;
 use walbraid_subscriber::marks::MarkProbe;
@@ -108,6 +109,13 @@ impl RecordMapper {
         }
         self.poll_at = self.admission.urgent_poll_at().unwrap_or(next_at);
         Ok(())
+    }
+
+    /// Whoever requests a hold also asks for a heartbeat, so one is a reason to poll soon.
+    pub(super) fn hasten_poll(&mut self, envelope: &Envelope) {
+        if matches!(envelope.body, Body::Heartbeat(_)) {
+            self.poll_at = self.poll_at.min(Instant::now() + REPLY_INTERVAL);
+        }
     }
 
     /// Returns when the next step is due, unless a hold makes it urgent. Cancel-safe.

@@ -19,6 +19,11 @@ const AHEAD_MAX: u32 = 1 << 26;
 
 /// How long the gate polls often after a request, because another one is likely to follow.
 const ALERT: Duration = Duration::from_secs(2);
+const ALERT_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The same after a new phase, which usually ends within a few round trips.
+const HURRY: Duration = Duration::from_millis(50);
+const HURRY_INTERVAL: Duration = Duration::from_millis(2);
 
 const EXCHANGE: &str = "
 UPDATE walbraid.holds_writer
@@ -53,6 +58,7 @@ pub struct HoldGate {
     stream: String,
     request: Option<Request>,
     requested_at: Option<Instant>,
+    phase_began_at: Option<Instant>,
     answer: Answer,
     recent: VecDeque<u32>,
     /// The end LSN of the last admitted transaction.
@@ -77,9 +83,13 @@ impl HoldGate {
         (self.answer.covered, self.answer.has_failed) = (applied, true);
     }
 
-    /// Whether a [`HoldPoll`] should be sent every few milliseconds.
-    pub fn is_alert(&self) -> bool {
-        self.requested_at.is_some_and(|at| at.elapsed() < ALERT)
+    /// The time until the next [`HoldPoll`], during and shortly after a request.
+    pub fn choose_interval(&self) -> Option<Duration> {
+        let is_within = |time: Option<Instant>, limit| time.is_some_and(|at| at.elapsed() < limit);
+        if is_within(self.phase_began_at, HURRY) {
+            return Some(HURRY_INTERVAL);
+        }
+        is_within(self.requested_at, ALERT).then_some(ALERT_INTERVAL)
     }
 
     /// The next poll, with the answer as it is now.
@@ -94,6 +104,9 @@ impl HoldGate {
     pub fn follow(&mut self, request: Option<Request>) {
         let answer = &mut self.answer;
         if let Some(request) = &request {
+            if answer.id != request.id || answer.phase != request.phase {
+                self.phase_began_at = Some(Instant::now());
+            }
             if self.request.as_ref().is_none_or(|old| old.id != request.id) {
                 answer.has_failed = request.phase != Phase::Listen;
                 (answer.id, answer.first_hidden) = (request.id, None);
