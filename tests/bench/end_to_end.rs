@@ -1,8 +1,9 @@
-//! `end-to-end`: producer plus consumer against native replication, timed from process start.
+//! `end-to-end`: producer plus consumer against native replication and Debezium.
 //!
 //! Every drain has its own slot and its own copy of the subscriber's database. All of them are
 //! created before the workload runs, so one WAL backlog serves every round of both systems.
 
+mod debezium;
 mod distance;
 mod drain;
 mod links;
@@ -12,7 +13,10 @@ mod report;
 mod tables;
 pub(crate) mod workload;
 
+use std::rc::Rc;
+
 use walbraid_tests::bed::Bed;
+use walbraid_tests::connect::ConnectWorker;
 use walbraid_tests::stack::{Server, Stack};
 
 use self::distance::DistancePart;
@@ -20,7 +24,7 @@ use self::drain::{Replica, System};
 use self::report::Series;
 use self::workload::Workload;
 use crate::database::checksums;
-use crate::summary::Samples;
+use crate::summary::{Samples, Verdict};
 
 const MEMORY_LIMIT_MB: f64 = 200.0;
 const FIRST_ROW_LIMIT_S: f64 = 0.5;
@@ -29,8 +33,8 @@ const LAG_LIMIT: f64 = 1.3;
 const LAG_TARGET: f64 = 1.0;
 /// Rounds with equal settings differ by about a tenth.
 const SCHEMA_MAP_FLOOR: f64 = 0.9;
-/// `init` writes this setting. Without the key, streaming is off.
-const STREAMING_OF_INIT: &str = "publisher.streaming=auto";
+/// A shorter drain says more about the start than about throughput.
+const NATIVE_SECONDS_MIN: f64 = 10.0;
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.
@@ -39,14 +43,14 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
         "standard" => "pgbench,sysbench,mix,short,insert,update,delete,lag",
         "all" => {
             "pgbench,sysbench,mix,short,insert,update,delete,lag,trigger,cold,last_update_wins,\
-             compression,schema_map,tables,cpu,distance,distance_default,distance_postgres"
+             debezium,compression,schema_map,tables,cpu,distance,distance_default,distance_postgres"
         }
         parts => parts,
     };
     let is_known = |part| {
         matches!(
             part,
-            "compression" | "schema_map" | "tables" | "cpu" | "lag"
+            "compression" | "debezium" | "schema_map" | "tables" | "cpu" | "lag"
         ) || DistancePart::named(part).is_some()
             || Workload::named(part).is_some()
     };
@@ -67,6 +71,7 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
         }
         verdicts.push(match Workload::named(part) {
             Some(workload) => against_native(workload, rounds, percent).await,
+            None if part == "debezium" => against_debezium(rounds, percent).await,
             None if part == "tables" => tables::run(percent).await,
             None if part == "schema_map" => schema_map(rounds, percent).await,
             None if part == "cpu" => cpu(rounds, percent).await,
@@ -97,13 +102,29 @@ fn list_systems() -> Vec<System> {
 
 async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (String, bool) {
     let systems = list_systems();
-    let series = measure(workload, &systems, rounds, percent).await;
+    let series = measure(
+        workload,
+        &systems,
+        rounds,
+        workload.scale_for_throughput(percent),
+    )
+    .await;
     let (native, walbraid) = (&series[0], &series[1]);
-    let ratio = native.seconds().over(&walbraid.seconds());
+    // A short backlog is there to show the start.
+    let is_short = workload == Workload::Short;
+    let time = if is_short {
+        Series::seconds
+    } else {
+        Series::running_seconds
+    };
+    let ratio = time(native).over(&time(walbraid));
+    if !is_short && native.seconds().median() < NATIVE_SECONDS_MIN {
+        println!("native needs under {NATIVE_SECONDS_MIN} s here; raise PERCENT");
+    }
     let stages = (native.busiest_stage_seconds()).over(&walbraid.busiest_stage_seconds());
     println!("ratio {ratio}; by the busiest stage's CPU time {stages}\n");
     if let (Some(System::Baseline(_)), Some(baseline)) = (systems.last(), series.last()) {
-        let ratio = baseline.seconds().over(&walbraid.seconds());
+        let ratio = time(baseline).over(&time(walbraid));
         println!("ratio to the baseline {ratio}\n");
     }
     plot::update(workload, &ratio);
@@ -119,10 +140,40 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     )
 }
 
+/// All three systems on one backlog, each from its first row to its last.
+async fn against_debezium(rounds: u32, percent: u32) -> (String, bool) {
+    let worker = ConnectWorker::start_for_benchmark(&Stack::shared().await.addresses).await;
+    let systems = [
+        System::Native,
+        System::Walbraid(String::new()),
+        System::Debezium(Rc::new(worker)),
+    ];
+    let workload = Workload::Sysbench;
+    let series = measure(
+        workload,
+        &systems,
+        rounds,
+        workload.scale_for_throughput(percent),
+    )
+    .await;
+    let [native, walbraid, debezium] = [0, 1, 2].map(|index| series[index].running_seconds());
+    let ratio = debezium.over(&walbraid);
+    println!(
+        "ratio to native {}; to Debezium {ratio}\n",
+        native.over(&walbraid)
+    );
+    let verdict = Verdict {
+        name: "debezium",
+        ratio: ratio.median(),
+        floor: 3.0,
+        target: 20.0,
+    };
+    (verdict.to_string(), verdict.passed())
+}
+
 /// The lag after the COMMIT of one large statement on a running stream. Only INSERT has a limit.
 async fn lag(workload: Workload, rounds: u32, percent: u32) -> (String, bool) {
-    let mut systems = list_systems();
-    systems[1] = System::Walbraid(STREAMING_OF_INIT.to_owned());
+    let systems = list_systems();
     let title = format!("{}, lag after COMMIT", workload.name());
     let mut seconds = Vec::from_iter(systems.iter().map(|_| Samples::default()));
     for round in 0..rounds as usize {
@@ -145,8 +196,7 @@ async fn lag(workload: Workload, rounds: u32, percent: u32) -> (String, bool) {
         println!("{title}: {system} {lag} s; against native's {ratio}");
     }
     let ratio = seconds[1].over(&seconds[0]).median();
-    let line =
-        format!("{title} {ratio:.2} times native's with {STREAMING_OF_INIT}, which init writes");
+    let line = format!("{title} {ratio:.2} times native's");
     if workload != Workload::Insert {
         return (line, true);
     }
@@ -240,6 +290,13 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
     let publisher = source.publisher().await;
     publisher.run("INSERT INTO marker VALUES (1)").await;
     workload.write_backlog(&source, percent).await;
+    let worker = systems.iter().find_map(|system| match system {
+        System::Debezium(worker) => Some(worker),
+        _ => None,
+    });
+    if worker.is_some() {
+        debezium::write_last_rows(&publisher).await;
+    }
     publisher.run("INSERT INTO marker VALUES (2)").await;
     // Otherwise autovacuum and writeback would compete with the first drain only.
     publisher.run("VACUUM ANALYZE").await;
@@ -254,7 +311,8 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
         .await;
     }
 
-    let servers = servers(&source).await;
+    let mut servers = servers(&source).await;
+    servers.extend(worker.map(|worker| ("connect", worker.pid())));
     let mut series: Vec<Series> = systems.iter().map(|_| Series::default()).collect();
     for (index, replica) in replicas {
         let measurement = replica.drain(&servers, &expected).await;

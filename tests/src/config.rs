@@ -28,6 +28,7 @@ pub const BARE_STREAM: [(&str, &str, &str); 14] = [
 pub struct Config {
     stream: String,
     sections: BTreeMap<String, BTreeMap<String, String>>,
+    has_defaults: bool,
     has_export_defaults: bool,
 }
 
@@ -56,6 +57,12 @@ impl Config {
         self
     }
 
+    /// Leaves all keys that the test does not set to walbraid's defaults.
+    pub fn keep_defaults(&mut self) -> &mut Self {
+        self.has_defaults = true;
+        self
+    }
+
     /// Leaves the keys of the export that the test does not set to walbraid's defaults.
     pub fn keep_export_defaults(&mut self) -> &mut Self {
         self.has_export_defaults = true;
@@ -79,7 +86,7 @@ impl Config {
     pub fn write(&self, path: &Path) {
         let mut text = format!("stream = {:?}\n", self.stream);
         let mut sections = self.sections.clone();
-        for (section, key, value) in BARE_STREAM {
+        for (section, key, value) in BARE_STREAM.into_iter().filter(|_| !self.has_defaults) {
             // Any key of that section would add an export.
             if section != "export" || sections.contains_key(section) && !self.has_export_defaults {
                 let keys = sections.entry(section.to_owned()).or_default();

@@ -1,16 +1,19 @@
 //! One timed drain of the backlog into a copy of the subscriber's database.
 
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use serde_json::Value;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::connect::ConnectWorker;
 use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
 use walbraid_tests::workspace::walbraid;
 
+use super::debezium::{self, ConnectorPair};
 use super::links::{LinkProxies, NetworkLink};
 use super::report::Measurement;
 use super::workload::Workload;
@@ -36,18 +39,20 @@ pub(super) enum System {
     Walbraid(String),
     /// The same, but the clock starts when the producer has written the backlog to Kafka.
     Consumer(String),
-    /// Another build, with the default settings.
+    /// Another build, without replicated DDL, sequences or the scrub.
     Baseline(PathBuf),
     /// With a proxy on every link. One of them may add a delay.
     Proxied(Option<NetworkLink>),
     /// With schema `public` mapped to another name.
     Mapped,
+    Debezium(Rc<ConnectWorker>),
 }
 
 impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Native => f.write_str("native"),
+            Self::Debezium(_) => f.write_str("Debezium with its JDBC sink"),
             Self::Proxied(None) => f.write_str("no delay"),
             Self::Proxied(Some(link)) => write!(f, "50 ms from {link}"),
             Self::Baseline(_) => f.write_str("baseline"),
@@ -62,8 +67,9 @@ impl fmt::Display for System {
 /// A stream or a native subscription that is set up and not started.
 pub(super) struct Replica {
     bed: Bed,
-    /// `None` for a native subscription.
+    /// `None` for a native subscription, and for Debezium.
     config: Option<PathBuf>,
+    connectors: Option<ConnectorPair>,
     binary: PathBuf,
     proxies: Option<LinkProxies>,
     is_consumer_alone: bool,
@@ -84,16 +90,18 @@ impl Replica {
             }
             System::Native => {
                 native::subscribe(&bed).await;
-                return Self {
-                    bed,
-                    config: None,
-                    binary: PathBuf::new(),
-                    proxies: None,
-                    is_consumer_alone: false,
-                };
+                return Self::without_walbraid(bed, None);
+            }
+            System::Debezium(worker) => {
+                let connectors = ConnectorPair::set_up(worker, &bed).await;
+                return Self::without_walbraid(bed, Some(connectors));
             }
         };
         let mut config = bed.config();
+        // Another release would install its own DDL capture. The subscriber has its rows already.
+        if !matches!(system, System::Baseline(_)) {
+            config.keep_defaults().text("snapshot", "mode", "never");
+        }
         if workload.has_trigger() {
             config.text("consumer", "parallel_safe", "public.pgbench_accounts");
         }
@@ -120,15 +128,30 @@ impl Replica {
         Self {
             bed,
             config: Some(config),
+            connectors: None,
             binary,
             proxies,
             is_consumer_alone: matches!(system, System::Consumer(_)),
         }
     }
 
+    fn without_walbraid(bed: Bed, connectors: Option<ConnectorPair>) -> Self {
+        Self {
+            bed,
+            config: None,
+            connectors,
+            binary: PathBuf::new(),
+            proxies: None,
+            is_consumer_alone: false,
+        }
+    }
+
     async fn launch(&self) -> Vec<(&'static str, Process)> {
         let Some(config) = &self.config else {
-            native::enable(&self.bed).await;
+            match &self.connectors {
+                Some(connectors) => connectors.start().await,
+                None => native::enable(&self.bed).await,
+            }
             return Vec::new();
         };
         start(&self.binary, config, self.proxies.as_ref()).into()
@@ -141,7 +164,9 @@ impl Replica {
             peak_bytes.push((name, peak_resident_bytes(process.pid()).unwrap()));
             process.terminate().await;
         }
-        if self.config.is_none() {
+        if let Some(connectors) = &self.connectors {
+            connectors.stop().await;
+        } else if self.config.is_none() {
             native::unsubscribe(&self.bed).await;
         }
         peak_bytes
@@ -176,6 +201,9 @@ impl Replica {
         await_marker(&subscriber, 1, &mut processes).await;
         let first_row = started.elapsed();
         await_marker(&subscriber, 2, &mut processes).await;
+        if self.connectors.is_some() {
+            debezium::await_last_rows(&subscriber).await;
+        }
         let last = pass_marker(&publisher, &subscriber, &mut processes).await;
         let usage = between(&before, &Reading::take(), &roots(servers, &processes));
 

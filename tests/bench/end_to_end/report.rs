@@ -83,6 +83,7 @@ impl Series {
         };
         row("drain, s", self.seconds());
         row("first row, s", self.first_row_seconds());
+        row("from then on, s", self.running_seconds());
         for (index, (name, _)) in first.usage.named.iter().enumerate() {
             let seconds = self.samples(|round| round.usage.named[index].1);
             row(&format!("{name} CPU, s"), seconds);

@@ -14,7 +14,7 @@ const CLIENTS: u64 = 4;
 
 const LARGE_ROWS: u64 = 900_000;
 
-const SYSBENCH_TABLES: u32 = 4;
+pub(super) const SYSBENCH_TABLES: u32 = 4;
 const SYSBENCH_ROWS: &str = "--table-size=50000";
 
 const STALLING_TRIGGER: &str = "
@@ -125,6 +125,19 @@ impl Workload {
             floor,
             target,
         }
+    }
+
+    /// The percentage of its plain backlog with which native needs over ten seconds, so that a
+    /// drain measures throughput.
+    pub(super) fn scale_for_throughput(self, percent: u32) -> u32 {
+        let factor = match self {
+            Self::LastUpdateWins | Self::LocalRows => 7,
+            Self::Pgbench | Self::Mix => 5,
+            Self::Sysbench | Self::Delete => 3,
+            Self::Insert | Self::Update => 2,
+            _ => 1,
+        };
+        percent * factor
     }
 
     pub(super) fn is_cold(self) -> bool {
