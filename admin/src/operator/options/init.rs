@@ -41,8 +41,8 @@ pub struct InitArgs {
     /// For a migration, omits the privileges that cutover --reverse needs
     #[arg(long, requires = "goals")]
     pub(crate) no_reverse: bool,
-    /// For an export, sets REPLICA IDENTITY FULL on the exported tables, so that each event has
-    /// the whole old and new row
+    /// With --from-debezium, writes whole rows instead of placeholders, as other exports do by
+    /// default
     #[arg(long, requires = "purpose", conflicts_with = "print_sql")]
     pub(crate) whole_rows: bool,
     /// The subscriber will be a clone of the publisher, for setup --from-clone

@@ -11,6 +11,13 @@ BEGIN
     WHERE coalesce(recorded, scopes) @> to_jsonb(scope) AND NOT others_scopes @> to_jsonb(scope)
         AND NOT is_needed AND NOT keys || CASE WHEN NOT is_default THEN scope END
             && ARRAY(SELECT jsonb_array_elements(ledger -> 'before')::int8);
+    -- No script creates a superuser, so only a record can show that one is the script's.
+    IF recorded IS NULL THEN
+        additions := to_jsonb(ARRAY(
+            SELECT a FROM jsonb_array_elements(additions) a
+            WHERE NOT EXISTS (SELECT FROM pg_roles
+                WHERE rolsuper AND (a ->> 'is_last')::boolean AND oid = (a ->> 'id')::oid)));
+    END IF;
     IF recorded IS NULL AND additions <> '[]' THEN
         RAISE WARNING 'removed no privilege and no publication' USING
             DETAIL = E'There is no record of what the script added: it was undone already, '
