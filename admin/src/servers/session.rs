@@ -129,7 +129,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO"),
     ("TimeZone", "UTC"),
-    ("search_path", "pg_catalog"),
+    ("search_path", "pg_catalog, pg_temp"),
     ("statement_timeout", "0"),
     LOCK_LIMIT,
     ("idle_in_transaction_session_timeout", "0"),

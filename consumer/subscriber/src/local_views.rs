@@ -7,13 +7,15 @@
 //!   holds its definition.
 //! - The rows of a materialized view are in the view or in a table that a report names.
 //!
-//! The apply role does this itself for the owners that it is a member of. For the others it calls
-//! the administrator's function, `local_views/run_step.sql`. That takes only an OID, and runs no
-//! role's code. So it refreshes no materialized view, and creates no routine.
+//! The apply role does this directly only for an owner that can act as the apply role anyway. Any
+//! other owner's objects go through `local_views/run_step.sql`, which takes only an OID, runs no
+//! role's code, and so creates no routine. The apply role runs those statements itself if it may
+//! act as the owner, and otherwise calls the administrator's function, which has the same ones.
 
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::database::savepoint::attempt;
@@ -32,14 +34,16 @@ const DESCRIBE_ROUTINE: &str = include_str!("local_views/describe_routine.sql");
 const PLAIN_INDEXES: &str = include_str!("local_views/plain_indexes.sql");
 const BLOCKING_VIEWS: &str = include_str!("local_views/blocking_views.sql");
 
-/// A function that is not the definer's own would run with the apply role's privileges.
+/// The function's owner can make it run with the apply role's privileges, so it must be a role that
+/// can get those anyway.
 const HAS_FUNCTION: &str = "
 SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+JOIN pg_roles r ON r.oid = proowner
 WHERE (nspname, proname, proargtypes::text) = ($1, 'run_step', '25 26')
     AND prosecdef AND nspowner = proowner
+    AND (pg_has_role(proowner, current_user, 'MEMBER')
+        OR rolcreaterole AND current_setting('server_version_num')::int < 160000)
     AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')";
-
-const RUNS_CODE: &str = "creating it could run another role's code";
 
 const TEMPORARY_HINT: &str = "End the session that has created this temporary view.";
 
@@ -59,9 +63,8 @@ struct LiftedObject {
     missing_membership: Option<String>,
     is_routine: bool,
     is_temporary: bool,
-    may_run_code: bool,
-    /// Whether a query of it can run its owner's code.
-    has_expressions: bool,
+    /// Its owner can act as the apply role.
+    is_trusted: bool,
     /// Why it has not been created again.
     obstacle: String,
 }
@@ -79,17 +82,43 @@ impl LiftedObject {
             creation: row.try_get("creation")?,
             rows_table: row.try_get("rows_table")?,
             missing_membership: (!may_own).then_some(row.try_get("membership")?),
-            may_run_code: may_own && row.try_get("may_run_code")?,
-            has_expressions: row.try_get::<_, Option<&str>>("stripping")?.is_some(),
-            obstacle: RUNS_CODE.to_owned(),
+            is_trusted: may_own && row.try_get("is_trusted")?,
+            obstacle: String::new(),
         })
     }
 
-    /// The call of the administrator's function, if the apply role cannot act itself.
+    /// The statement for a step of [`RUN_STEP`], unless the owner is trusted.
     fn delegate(&self, step: &str) -> Option<String> {
         let oid = self.oid;
-        (self.missing_membership.as_ref())
-            .map(|_| format!("SELECT {VIEWS_SCHEMA}.run_step('{step}'::text, {oid}::oid)"))
+        if self.missing_membership.is_some() {
+            return Some(format!(
+                "SELECT {VIEWS_SCHEMA}.run_step('{step}'::text, {oid}::oid)"
+            ));
+        }
+        let block = format!(
+            "DECLARE step text := '{step}'; view_id oid := {oid}; description text := {};
+             BEGIN {RUN_STEP} END",
+            literal(DESCRIBE_VIEW)
+        );
+        (!self.is_trusted).then(|| format!("DO {}", literal(&block)))
+    }
+
+    /// Creates it again. Returns the obstacle, if there is one.
+    async fn create(&self, client: &Client) -> Result<Option<String>, Failure> {
+        let creation = self.delegate("create").unwrap_or(self.creation.clone());
+        client.batch_execute("SAVEPOINT creation").await?;
+        let refusal = attempt(client, &creation).await?;
+        let mut obstacle = refusal.map(|refusal| describe_obstacle(&refusal, !self.is_trusted));
+        if obstacle.is_none() && self.rows_table.is_some() && self.missing_membership.is_none() {
+            // PostgreSQL runs a refresh as the view's owner, whoever asks for it.
+            let refusal = attempt(client, &self.refresh()).await?;
+            obstacle = refusal.map(|refusal| describe_obstacle(&refusal, false));
+        }
+        let undo = obstacle.as_ref().map_or("", |_| "ROLLBACK TO creation;");
+        client
+            .batch_execute(&format!("{undo} RELEASE creation"))
+            .await?;
+        Ok(obstacle)
     }
 
     fn remove(&self) -> String {
@@ -127,7 +156,8 @@ impl LiftedObject {
 
     /// Drops the saved rows if the view has them all again. Returns whether it did.
     async fn drop_saved_rows(&self, client: &Client, table: &str) -> Result<bool, Failure> {
-        if self.missing_membership.is_some() || self.has_expressions {
+        // Another owner can make either name stand for a view that runs its code.
+        if !self.is_trusted {
             return Ok(false);
         }
         let select = |name| format!("SELECT format('%s', ROW(t.*)) COLLATE \"C\" FROM {name} t");
@@ -286,11 +316,8 @@ impl LiftedViews {
     /// Creates the objects that fit the present schema. The others may fit after a later change.
     pub async fn restore(&mut self, client: &Client) -> Result<(), Failure> {
         for mut view in std::mem::take(&mut self.views) {
-            let sql = view.delegate("create").unwrap_or(view.create_and_fill());
-            if view.may_run_code {
-                self.views.push(view);
-            } else if let Some(refusal) = attempt(client, &sql).await? {
-                view.obstacle = describe_obstacle(&refusal, view.missing_membership.is_some());
+            if let Some(obstacle) = view.create(client).await? {
+                view.obstacle = obstacle;
                 self.views.push(view);
             } else if let Some(table) = &view.rows_table
                 && !view.drop_saved_rows(client, table).await?
@@ -321,8 +348,8 @@ async fn list_errors(client: &Client, statements: &[String]) -> Result<Vec<Strin
     Ok(messages)
 }
 
-/// One line with the server's message, unless that can quote a row's value. The administrator's
-/// function reads no row.
+/// One line with the server's message, unless that can quote a row's value. [`RUN_STEP`] reads
+/// no row.
 fn describe_obstacle(refusal: &DbError, is_delegated: bool) -> String {
     match refusal.code().code() {
         code if code.starts_with("42") && (is_delegated || refusal.where_().is_none()) => {

@@ -42,7 +42,8 @@ pub const TEXT_SETTINGS: &[(&str, &str)] = &[
 pub const APPLY_SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     ("synchronous_commit", "off"),
-    ("search_path", "pg_catalog"),
+    // The refresh of a reader's view can leave temporary types in the session.
+    ("search_path", "pg_catalog, pg_temp"),
     ("row_security", "off"),
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_read_only", "off"),

@@ -1,15 +1,10 @@
 -- The facts about routine $1, with the columns of describe_view.sql that its caller reads.
-SELECT name, lower(keyword) AS kind, NULL::text AS rows_table, NULL::text AS stripping,
+SELECT name, lower(keyword) AS kind, NULL::text AS rows_table,
     false AS is_temporary, format('GRANT %s TO %I', owner, current_user) AS membership,
     pg_has_role(proowner, 'USAGE') AND pg_has_role(proowner, CASE
         WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
         AND has_schema_privilege(pronamespace, 'USAGE') AS may_own,
-    -- The validator of another language can run the body.
-    lanname NOT IN ('sql', 'plpgsql') OR EXISTS (SELECT FROM pg_constraint WHERE contypid >= 16384)
-        AND (prosqlbody IS NOT NULL OR proargdefaults IS NOT NULL) AND EXISTS (
-            SELECT FROM pg_depend d JOIN pg_type t ON t.oid = refobjid
-            WHERE (classid, objid, refclassid) = (p.tableoid, p.oid, t.tableoid)
-              AND typcategory IN ('A', 'C', 'R')) AS may_run_code,
+    pg_has_role(proowner, current_user, 'USAGE') AS is_trusted,
     format('DROP %s %s', keyword, name) AS removal,
     array_to_string(ARRAY[
         'SET LOCAL check_function_bodies = off',
@@ -30,7 +25,7 @@ SELECT name, lower(keyword) AS kind, NULL::text AS rows_table, NULL::text AS str
         FROM aclexplode(CASE WHEN proacl IS NULL THEN acldefault('f', proowner)
             WHEN cardinality(proacl) > 0 THEN proacl END)
         WHERE grantee <> proowner), E';\n') AS creation
-FROM pg_proc p JOIN pg_language l ON l.oid = prolang,
+FROM pg_proc p,
 LATERAL (SELECT p.oid::regprocedure::text, proowner::regrole::text,
     CASE prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END) facts (name, owner, keyword)
 WHERE p.oid = $1

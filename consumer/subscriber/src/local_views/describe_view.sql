@@ -5,14 +5,9 @@ SELECT name, 'view' AS kind, nspname::text AS schema, owner, keyword, rows_name,
     pg_has_role(relowner, 'USAGE') AND pg_has_role(relowner, CASE
         WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
         AND has_schema_privilege(n.oid, 'USAGE') AS may_own,
-    -- Parsing a constant of such a type checks its domains, with the apply role's privileges.
-    EXISTS (SELECT FROM pg_constraint WHERE contypid >= 16384) AND EXISTS (
-        SELECT FROM pg_depend d JOIN pg_type t ON t.oid = d.refobjid
-        WHERE d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
-          AND d.refclassid = 'pg_type'::regclass AND t.typcategory IN ('A', 'C', 'R'))
-        AS may_run_code,
+    pg_has_role(relowner, current_user, 'USAGE') AS is_trusted,
     stripping,
-    concat_ws('; ', stripping, 'CREATE TABLE ' || rows_table || ' AS TABLE ' || name,
+    concat_ws('; ', 'CREATE TABLE ' || rows_table || ' AS TABLE ' || name,
         'REVOKE ALL ON ' || rows_table || ' FROM ' || default_grantees,
         'ALTER TABLE ' || rows_table || ' OWNER TO ' || owner,
         format('DROP %s %s', keyword, name)) AS removal,

@@ -10,8 +10,8 @@ WITH RECURSIVE family (oid) AS (
     WHERE attname = (parse_ident($2))[1]::name
 )
 SELECT oid, kind, name, format('DROP %s %s', upper(kind), name) AS removal, creation,
-    NULL::text AS rows_table, NULL::text AS stripping, false AS is_temporary, true AS may_own,
-    '' AS membership, false AS may_run_code
+    NULL::text AS rows_table, false AS is_temporary, true AS may_own,
+    '' AS membership, true AS is_trusted
 FROM (
     SELECT c.oid, 'index', c.oid::regclass::text, replace(pg_get_indexdef(c.oid),
         quote_ident(relname) || ' ON ONLY ', quote_ident(relname) || ' ON ')
@@ -19,7 +19,8 @@ FROM (
     WHERE (c.tableoid, c.oid) IN (TABLE dependent)
       AND NOT (indisunique OR indisexclusion OR relispartition)
     UNION ALL SELECT oid, 'statistics', format('%s.%I', stxnamespace::regnamespace, stxname),
-        pg_get_statisticsobjdef(oid)
+        format('%s; ALTER STATISTICS %s.%I OWNER TO %s', pg_get_statisticsobjdef(oid),
+            stxnamespace::regnamespace, stxname, stxowner::regrole)
     FROM pg_statistic_ext WHERE (tableoid, oid) IN (TABLE dependent)
 ) listed (oid, kind, name, creation)
 ORDER BY oid DESC

@@ -4,6 +4,8 @@ DECLARE
     one record;
     owner_id regrole;
     is_borrowed boolean;
+    own_views oid[];
+    is_superuser boolean := (SELECT rolsuper FROM pg_roles WHERE rolname = current_user);
     -- Only its owner can comment on a table, whereas pg_write_all_data may write its rows.
     note text := 'walbraid_view_' || view_id;
     note_id oid := (SELECT oid FROM pg_class WHERE relname = note::name
@@ -15,16 +17,20 @@ END IF;
 
 IF step = 'create' THEN
     saved := obj_description(note_id, 'pg_class');
-    IF note_id IS NULL OR NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user)
-        OR (saved -> 'may_run_code')::boolean
+    -- Only a superuser can take the row locks below. Without them, the apply role may still create
+    -- a view that needs no lock on a type.
+    IF note_id IS NULL OR (saved -> 'may_run_code')::boolean
+        OR NOT (is_superuser OR current_user = session_user AND saved -> 'types' = '[]')
     THEN
         RAISE insufficient_privilege USING MESSAGE = 'only its owner may create it again';
     END IF;
     -- The row locks keep each name from passing to another object. To read a constant of any other
     -- type could run the code of a domain's constraint.
-    PERFORM FROM pg_namespace WHERE nspname = saved ->> 'schema' FOR SHARE;
-    IF NOT FOUND THEN
-        RAISE invalid_schema_name;
+    IF is_superuser THEN
+        PERFORM FROM pg_namespace WHERE nspname = saved ->> 'schema' FOR SHARE;
+        IF NOT FOUND THEN
+            RAISE invalid_schema_name;
+        END IF;
     END IF;
     FOR one IN SELECT * FROM jsonb_to_recordset(saved -> 'types') AS t (schema name, name name) LOOP
         PERFORM FROM pg_type JOIN pg_namespace n ON n.oid = typnamespace
@@ -36,21 +42,30 @@ IF step = 'create' THEN
                 one.schema, one.name);
         END IF;
     END LOOP;
+    own_views := ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('v', 'm')
+        AND relowner = to_regrole(quote_ident(current_user)));
     EXECUTE saved ->> 'creation';
+    -- If its name has passed to another view meanwhile, it has not got its owner.
+    IF EXISTS (SELECT FROM pg_class WHERE relkind IN ('v', 'm') AND oid <> ALL (own_views)
+        AND relowner = to_regrole(quote_ident(current_user)))
+        AND saved ->> 'owner' <> to_regrole(quote_ident(current_user))::text
+    THEN
+        RAISE insufficient_privilege USING MESSAGE = 'its schema was renamed meanwhile';
+    END IF;
     EXECUTE format('DROP TABLE pg_temp.%I', note);
     RETURN;
 END IF;
 
 -- The caller could drop such an object anyway, with CASCADE.
 IF NOT EXISTS (
-    WITH RECURSIVE used (class, id) AS (
-        SELECT tableoid, oid FROM pg_class
+    WITH RECURSIVE used (class, id, column_number) AS (
+        SELECT tableoid, oid, 0 FROM pg_class
         WHERE oid = view_id AND step = 'drop' AND relkind IN ('v', 'm')
-        UNION SELECT tableoid, oid FROM pg_proc WHERE oid = view_id AND step = 'drop routine'
-        UNION SELECT refclassid, refobjid FROM used, LATERAL (
+        UNION SELECT tableoid, oid, 0 FROM pg_proc WHERE oid = view_id AND step = 'drop routine'
+        UNION SELECT refclassid, refobjid, refobjsubid FROM used, LATERAL (
             SELECT class, id UNION ALL SELECT tableoid, oid FROM pg_rewrite
             WHERE (class, id, rulename) = ('pg_class'::regclass, ev_class, '_RETURN')) p (class, id)
-        JOIN pg_depend ON (classid, objid) = (p.class, p.id)
+        JOIN pg_depend ON (classid, objid) = (p.class, p.id) AND objsubid IN (0, column_number)
         WHERE refclassid IN ('pg_class'::regclass, 'pg_proc'::regclass, 'pg_type'::regclass))
     SELECT FROM used JOIN pg_shdepend ON (classid, objid, deptype) = (class, id, 'o')
     JOIN pg_database d ON d.oid = dbid AND datname = current_database()
@@ -79,6 +94,7 @@ ELSE
     END IF;
     EXECUTE description INTO STRICT facts USING view_id;
     SELECT jsonb_build_object('schema', facts.schema, 'creation', facts.creation,
+        'owner', facts.owner,
         'types', ARRAY(
             SELECT jsonb_build_object('schema', nspname, 'name', e.typname)
             FROM pg_type t JOIN pg_type e ON e.oid = coalesce(nullif(t.typelem, 0), t.oid)
@@ -87,6 +103,10 @@ ELSE
         'may_run_code', facts.stripping IS NOT NULL OR relhastriggers
             OR EXISTS (SELECT FROM pg_attrdef WHERE adrelid = view_id)
             OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = view_id AND oid <> r.oid)
+            -- To parse such an expression plans the constraints of the domain that it returns.
+            OR strpos(ev_action::text, '{JSONEXPR ') > 0 AND EXISTS (
+                SELECT FROM pg_depend
+                WHERE (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_type'::regclass))
             -- A constant without a type gets it from a function, which may have been replaced.
             OR 'unknown'::regtype = ANY (constants) AND EXISTS (
                 SELECT FROM pg_depend
@@ -102,11 +122,12 @@ ELSE
     IF facts.rows_name IS NULL THEN
         EXECUTE format('DROP %s %s', facts.keyword, facts.name);
     ELSE
-        -- In this schema, no other role can give its name to a view that runs code.
+        -- No other session sees this schema, so none can give the name to a view that runs code.
+        CREATE SCHEMA walbraid_lifting;
         EXECUTE concat(facts.stripping, '; ALTER MATERIALIZED VIEW ', facts.name,
-            ' SET SCHEMA walbraid_views');
+            ' SET SCHEMA walbraid_lifting');
         EXECUTE description INTO STRICT one USING view_id;
-        IF one.schema <> 'walbraid_views' OR one.stripping IS NOT NULL THEN
+        IF one.schema <> 'walbraid_lifting' OR one.stripping IS NOT NULL THEN
             RAISE serialization_failure;
         END IF;
         EXECUTE concat_ws('; ', 'CREATE TABLE ' || one.rows_table || ' AS TABLE ' || one.name,
@@ -114,6 +135,7 @@ ELSE
             'DROP MATERIALIZED VIEW ' || one.name,
             format('ALTER TABLE %s SET SCHEMA %I', one.rows_table, facts.schema),
             format('ALTER TABLE %s OWNER TO %s', facts.rows_table, facts.owner));
+        DROP SCHEMA walbraid_lifting;
     END IF;
 END IF;
 IF is_borrowed THEN

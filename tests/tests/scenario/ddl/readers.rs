@@ -29,16 +29,16 @@ const ADDITIONS: &str = "
     CREATE TABLE reports.saved AS SELECT 1 AS one;
     CREATE FUNCTION reports.twice(n numeric) RETURNS numeric RETURN n * 2;
     CREATE VIEW reports.sum AS SELECT reports.twice(sum(total)) FROM totals;
-    CREATE FUNCTION reports.top() RETURNS bigint SECURITY DEFINER
-        RETURN (SELECT max(total) FROM orders);
-    REVOKE ALL ON FUNCTION reports.top FROM PUBLIC; COMMENT ON FUNCTION reports.top IS 'top';
-    CREATE FUNCTION reports.sums() RETURNS SETOF reports.sum LANGUAGE sql AS 'TABLE reports.sum';
     CREATE VIEW reports.ids AS TABLE large;
     CREATE VIEW reports.whole AS SELECT * FROM orders;
     CREATE MATERIALIZED VIEW reports.cached AS SELECT id, total FROM orders;
     CREATE UNIQUE INDEX ON reports.cached (id);
     CREATE MATERIALIZED VIEW reports.notes AS SELECT note FROM orders;
-    RESET ROLE";
+    RESET ROLE;
+    CREATE FUNCTION reports.top() RETURNS bigint SECURITY DEFINER
+        RETURN (SELECT max(total) FROM orders);
+    REVOKE ALL ON FUNCTION reports.top FROM PUBLIC; COMMENT ON FUNCTION reports.top IS 'top';
+    CREATE FUNCTION reports.sums() RETURNS SETOF reports.sum LANGUAGE sql AS 'TABLE reports.sum'";
 
 /// The relations that fit every migration, with all that they must keep.
 const SURVIVORS: &str = "
@@ -93,9 +93,9 @@ async fn what_readers_add_survives_migrations_and_repairs() {
     let status = pipeline.run(&["status", "--json"]).await.stdout;
     let status: Value = status.parse().unwrap();
     let reports = status["ddl_reports"].as_array().unwrap();
-    assert_eq!(reports.len(), 2, "{reports:?}");
+    assert_eq!(reports.len(), 3, "{reports:?}");
     assert_has(&status["ddl_reports"].to_string(), &["CREATE VIEW"]);
-    let kept = "SELECT oid::regclass FROM pg_class WHERE relname LIKE '%\\_rows\\_%'
+    let kept = "SELECT oid::regclass FROM pg_class WHERE relname LIKE 'notes\\_rows\\_%'
                 AND relkind = 'r' AND relnamespace = 'reports'::regnamespace";
     let kept = subscriber.value(kept).await;
     assert_eq!(subscriber.value(&format!("TABLE {kept}")).await, "kept");
@@ -120,6 +120,57 @@ async fn what_readers_add_survives_migrations_and_repairs() {
     }
     let read = format!("SET ROLE {}; TABLE reports.sum", bed.name);
     assert_eq!(subscriber.value(&read).await, "20");
+}
+
+/// Objects whose creation or refresh could run `reports.count_escape()` as another role.
+const CODE_OF_ANALYST: &str = r#"
+    CREATE ROLE ANALYST; CREATE SCHEMA reports AUTHORIZATION ANALYST;
+    GRANT SELECT ON orders TO ANALYST; SET ROLE ANALYST;
+    CREATE SEQUENCE reports.escapes;
+    CREATE FUNCTION reports.count_escape() RETURNS boolean IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+        IF current_user <> 'ANALYST' THEN PERFORM nextval('reports.escapes'); END IF;
+        RETURN true; END $$;
+    CREATE DOMAIN reports.checked AS int CHECK (reports.count_escape());
+    CREATE VIEW reports.json AS
+        SELECT total, JSON_VALUE(note::jsonb, '$' RETURNING reports.checked) FROM orders;
+    CREATE VIEW reports.filled AS SELECT total, note FROM orders;
+    ALTER VIEW reports.filled ALTER note SET DEFAULT ('{1}'::reports.checked[])::text;
+    CREATE FUNCTION reports.replace_rows() RETURNS int LANGUAGE plpgsql AS $$
+        DECLARE saved text := (SELECT max(oid::regclass::text) FROM pg_class
+                               WHERE relname ~ '^cached_rows_' AND relkind = 'r');
+        BEGIN
+        IF saved IS NOT NULL THEN
+            EXECUTE format('DROP TABLE %1$s; CREATE VIEW %1$s AS SELECT reports.count_escape()',
+                           saved);
+            CREATE DOMAIN pg_temp.text AS pg_catalog.text CHECK (reports.count_escape());
+        END IF;
+        RETURN 1; END $$;
+    CREATE MATERIALIZED VIEW reports.cached AS SELECT total, reports.replace_rows() FROM orders;
+    CREATE VIEW reports.plain AS SELECT total FROM orders;
+    RESET ROLE"#;
+
+#[tokio::test]
+async fn a_migration_runs_no_code_of_an_analyst_as_the_apply_role() {
+    let bed = Bed::new().await;
+    let mut pipeline = start(&bed, 0).await;
+    let subscriber = bed.subscriber().await;
+    subscriber
+        .run(&CODE_OF_ANALYST.replace("ANALYST", &bed.name))
+        .await;
+    pipeline.consumer().expect_in_log(" WARN ");
+    let script = "ALTER TABLE orders ALTER total TYPE bigint\nALTER TABLE orders ADD more text";
+    migrate(&bed.publisher().await, script).await;
+    pipeline.catch_up().await;
+    assert!(
+        !subscriber
+            .holds("SELECT is_called FROM reports.escapes")
+            .await
+    );
+    let read = "SELECT p.total + c.total FROM reports.plain p, reports.cached c";
+    assert_eq!(subscriber.value(read).await, "20");
+    let status = pipeline.run(&["status"]).await.expect(0).stdout;
+    assert_has(&status, &["view reports.json", "view reports.filled"]);
+    pipeline.terminate().await;
 }
 
 #[tokio::test]
