@@ -65,8 +65,9 @@ IF NOT EXISTS (
         UNION SELECT refclassid, refobjid, refobjsubid FROM used, LATERAL (
             SELECT class, id UNION ALL SELECT tableoid, oid FROM pg_rewrite
             WHERE (class, id, rulename) = ('pg_class'::regclass, ev_class, '_RETURN')) p (class, id)
-        JOIN pg_depend ON (classid, objid) = (p.class, p.id) AND objsubid IN (0, column_number)
-        WHERE refclassid IN ('pg_class'::regclass, 'pg_proc'::regclass, 'pg_type'::regclass))
+        JOIN pg_depend ON (classid, objid) = (p.class, p.id)
+        WHERE objsubid IN (0, column_number)
+            AND refclassid IN ('pg_class'::regclass, 'pg_proc'::regclass, 'pg_type'::regclass))
     SELECT FROM used JOIN pg_shdepend ON (classid, objid, deptype) = (class, id, 'o')
     JOIN pg_database d ON d.oid = dbid AND datname = current_database()
     WHERE pg_has_role(session_user, refobjid, 'USAGE'))
@@ -103,10 +104,9 @@ ELSE
         'may_run_code', facts.stripping IS NOT NULL OR relhastriggers
             OR EXISTS (SELECT FROM pg_attrdef WHERE adrelid = view_id)
             OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = view_id AND oid <> r.oid)
-            -- To parse such an expression plans the constraints of the domain that it returns.
-            OR strpos(ev_action::text, '{JSONEXPR ') > 0 AND EXISTS (
-                SELECT FROM pg_depend
-                WHERE (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_type'::regclass))
+            -- To parse a JSON expression plans the constraints of the domain that it returns.
+            OR EXISTS (SELECT FROM regexp_matches(ev_action::text, ':typid ([0-9]+)', 'g') hit
+                WHERE hit[1]::oid >= 16384)
             -- A constant without a type gets it from a function, which may have been replaced.
             OR 'unknown'::regtype = ANY (constants) AND EXISTS (
                 SELECT FROM pg_depend

@@ -146,7 +146,7 @@ const CODE_OF_ANALYST: &str = r#"
         END IF;
         RETURN 1; END $$;
     CREATE MATERIALIZED VIEW reports.cached AS SELECT total, reports.replace_rows() FROM orders;
-    CREATE VIEW reports.plain AS SELECT total FROM orders;
+    CREATE VIEW reports.plain AS SELECT total::reports.checked FROM orders;
     RESET ROLE"#;
 
 #[tokio::test]
