@@ -52,6 +52,22 @@ async fn list_omitted(pipeline: &Pipeline) -> BTreeMap<String, String> {
         .collect()
 }
 
+/// After two hours without a comparison, only this table keeps waiting.
+async fn assert_longest_wait(pipeline: &Pipeline, subscriber: &Session, table: &str) {
+    let age = "UPDATE walbraid.scrub_tables
+               SET revision = revision + 1, advanced_at = now() - interval '2 h'";
+    subscriber.run(age).await;
+    await_pass(subscriber).await;
+    let scrub = read_scrub(pipeline).await;
+    assert_eq!(scrub["waiting_table"], table);
+    assert!(scrub["stalled_seconds"].as_f64().unwrap() > 7200.0);
+    let status = pipeline.run(&["status"]).await.stdout;
+    assert!(
+        status.contains(&format!("2 hours at table {table}")),
+        "{status}"
+    );
+}
+
 #[tokio::test]
 async fn a_difference_is_remembered_until_it_is_repaired() {
     let bed = Bed::new().await;
@@ -162,20 +178,7 @@ async fn intended_differences_are_named_and_others_are_marked() {
         assert!(found.contains(reason), "{table}: {found}");
     }
     assert_eq!(omitted, BTreeMap::new());
-
-    // Only the table that cannot be compared keeps waiting.
-    let age = "UPDATE walbraid.scrub_tables
-               SET revision = revision + 1, advanced_at = now() - interval '2 h'";
-    subscriber.run(age).await;
-    await_pass(&subscriber).await;
-    let scrub = read_scrub(&pipeline).await;
-    assert_eq!(scrub["waiting_table"], "public.migrated");
-    assert!(scrub["stalled_seconds"].as_f64().unwrap() > 7200.0);
-    let status = pipeline.run(&["status"]).await.stdout;
-    assert!(
-        status.contains("2 hours at table public.migrated"),
-        "{status}"
-    );
+    assert_longest_wait(&pipeline, &subscriber, "public.migrated").await;
 
     for table in ["accepted", "archive", "filtered", "sorted"] {
         subscriber
@@ -202,6 +205,7 @@ async fn mark_synced_accepts_only_the_rows_that_differ_when_it_runs() {
     let change = "UPDATE t SET v = 1 WHERE id = 1";
     // Each table's name, its damage before the command, and what follows it.
     let cases = [
+        ("equal", "TABLE t", "TABLE t"),
         ("emptied", change, "DELETE FROM t"),
         (
             "grown",
@@ -218,7 +222,7 @@ async fn mark_synced_accepts_only_the_rows_that_differ_when_it_runs() {
     let run = async |sql: &str, table| {
         subscriber
             .run(&sql.replace(" t", &format!(" {table}")))
-            .await
+            .await;
     };
     for (table, damage, _) in cases {
         bed.both(&format!(

@@ -47,10 +47,19 @@ const TABLES: [(&str, &str, &str, u32); 9] = [
 /// Each way to and from Kafka takes this long, so the stream lags by at least twice as much.
 const KAFKA_DELAY: Duration = Duration::from_secs(2);
 
+/// What the publisher's writer is to do.
+#[derive(Clone, Copy, PartialEq)]
+enum WriterPhase {
+    Busy,
+    /// A table is not compared while its migration is in flight, so migrations are rarer.
+    Lagging,
+    Done,
+}
+
 /// Writes only rows with negative numbers, so that no damage is overwritten.
-async fn write_and_migrate(publisher: &Session, seed: u64, is_done: &Cell<bool>) {
+async fn write_and_migrate(publisher: &Session, seed: u64, phase: &Cell<WriterPhase>) {
     let mut random = StdRng::seed_from_u64(seed);
-    for n in (1..).take_while(|_| !is_done.get()) {
+    for n in (1..).take_while(|_| phase.get() != WriterPhase::Done) {
         let (table, key_type, ..) = TABLES.choose(&mut random).unwrap();
         publisher
             .run(&format!(
@@ -58,7 +67,12 @@ async fn write_and_migrate(publisher: &Session, seed: u64, is_done: &Cell<bool>)
              UPDATE small SET v = v + 1 WHERE n < 0; DELETE FROM small WHERE n = 30 - {n} AND n < 0"
         ))
             .await;
-        if n % 40 == 0 {
+        let steps = if phase.get() == WriterPhase::Lagging {
+            400
+        } else {
+            40
+        };
+        if n % steps == 0 {
             let migrations = [
                 format!("ALTER TABLE {table} ADD c{n} int DEFAULT {n}"),
                 format!("ALTER TABLE {table} DROP w, ADD w int DEFAULT {n}"),
@@ -112,19 +126,26 @@ async fn repair_tables(pipeline: &Pipeline, subscriber: &Session, damaged: &[&st
 }
 
 /// Damages tables without lag and with it. Returns the number of marks that were due.
-async fn play_seed(pipeline: &Pipeline, subscriber: &Session, kafka: &Proxy, seed: u64) -> usize {
+async fn play_seed(
+    pipeline: &Pipeline,
+    subscriber: &Session,
+    kafka: &Proxy,
+    phase: &Cell<WriterPhase>,
+    seed: u64,
+) -> usize {
     let damaged = damage_tables(subscriber, seed).await;
     await_pass(subscriber).await;
     repair_tables(pipeline, subscriber, &damaged).await;
 
+    phase.set(WriterPhase::Lagging);
     kafka.pass(KAFKA_DELAY);
     moment(2 * KAFKA_DELAY).await;
     let lagging = damage_tables(subscriber, !seed).await;
-    // A pass leaves a table out if its migrations stay in flight for long.
     let count = lagging.len();
     let are_marked = format!("SELECT count(*) >= {count} FROM walbraid.out_of_sync");
     until_true(subscriber, &are_marked).await;
     kafka.pass(Duration::ZERO);
+    phase.set(WriterPhase::Busy);
     repair_tables(pipeline, subscriber, &lagging).await;
     damaged.len() + count
 }
@@ -157,18 +178,18 @@ async fn the_next_pass_names_the_damaged_tables_and_no_other() {
     pipeline
         .consumer()
         .expect_in_log(event("table_out_of_sync"));
-    let is_done = Cell::new(false);
+    let phase = Cell::new(WriterPhase::Busy);
     let seeds = soak::seeds(5);
     let damage = async {
         let mut marks = 0;
         for seed in seeds.clone() {
-            marks += play_seed(&pipeline, &subscriber, &kafka, seed).await;
+            marks += play_seed(&pipeline, &subscriber, &kafka, &phase, seed).await;
         }
-        is_done.set(true);
+        phase.set(WriterPhase::Done);
         marks
     };
     let ((), marks) = tokio::join!(
-        write_and_migrate(&publisher, *seeds.start(), &is_done),
+        write_and_migrate(&publisher, *seeds.start(), &phase),
         damage
     );
     // A false mark could have come and gone between two checks.

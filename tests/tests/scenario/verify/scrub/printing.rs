@@ -16,7 +16,8 @@ CREATE TYPE pair AS (n int, facts facts);
 CREATE TABLE keyed (id int8 PRIMARY KEY, v int, a jsonb, b facts, c jsonb[], d pair, e pair[],
     f hstore, g pg_lsn, h mood, i uuid, j char(3), k int4range, converted json, l text);
 CREATE TABLE keyless (v int, a jsonb, g pg_lsn); ALTER TABLE keyless REPLICA IDENTITY FULL;
-CREATE TABLE by_document (a jsonb PRIMARY KEY, v int)";
+CREATE TABLE by_document (a jsonb PRIMARY KEY, v int);
+CREATE TABLE undamaged (id int PRIMARY KEY)";
 
 async fn compare_versions(publisher_version: u32, subscriber_version: u32) {
     let bed = Bed::on(Stack::own(publisher_version, subscriber_version).await).await;
