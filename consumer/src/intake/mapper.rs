@@ -427,6 +427,8 @@ impl RecordMapper {
             outlet.queue(MapperOutput::Withheld(part.commit_lsn));
         }
         self.flush(outlet).await?;
+        let urgent_at = self.admission.urgent_poll_at().unwrap_or(self.poll_at);
+        self.poll_at = self.poll_at.min(urgent_at);
         let poll = tokio::time::sleep_until(self.poll_at);
         let waited = outlet.stop.run_until_cancelled(poll).await;
         waited.ok_or(Failure::Shutdown)

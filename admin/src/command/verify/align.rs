@@ -26,11 +26,12 @@ use crate::servers::subscriber::progress;
 use crate::stream::lifecycle::{self, StreamCommand};
 use crate::stream::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
 
-const POLL: Duration = Duration::from_millis(15);
+const POLL_MAX: Duration = Duration::from_millis(50);
 /// How long an attempt may go without any progress of the consumer.
 const SILENCE: Duration = Duration::from_secs(5);
 /// How long a stream that is not running gets to start.
 const STARTUP: Duration = Duration::from_secs(20);
+const RETRY_MIN: Duration = Duration::from_millis(15);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// Control statements commit at once, whatever the defaults and the standbys.
@@ -138,7 +139,7 @@ impl<'a> ServerPair<'a> {
         self.meter.show("waiting for the consumer");
         let reason = Cell::new("The consumer has not caught up with the publisher.");
         let attempts = async {
-            let (mut seen_running, mut pause) = (Instant::now(), POLL);
+            let (mut seen_running, mut pause) = (Instant::now(), RETRY_MIN);
             loop {
                 let waiters = StandbyWaiters::read(&self.source).await?;
                 let attempt = match self.read_standstill().await? {
@@ -327,7 +328,7 @@ impl<'a> ServerPair<'a> {
                 ));
             }
             // Most phases take only a few round trips.
-            sleep(POLL.min(began.elapsed() / 4)).await;
+            sleep(POLL_MAX.min(began.elapsed() / 8)).await;
         }
     }
 }

@@ -25,6 +25,9 @@ const ALERT_INTERVAL: Duration = Duration::from_millis(20);
 const HURRY: Duration = Duration::from_millis(50);
 const HURRY_INTERVAL: Duration = Duration::from_millis(2);
 
+/// Frequent polls would slow a consumer that has a backlog before the snapshot.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(200);
+
 const EXCHANGE: &str = "
 UPDATE walbraid.holds_writer
 SET answers = answers || jsonb_build_object($2::jsonb ->> 'lanes', $2::jsonb)
@@ -88,6 +91,13 @@ impl HoldGate {
         let is_within = |time: Option<Instant>, limit| time.is_some_and(|at| at.elapsed() < limit);
         if is_within(self.phase_began_at, HURRY) {
             return Some(HURRY_INTERVAL);
+        }
+        if self.request.as_ref().is_some_and(|request| {
+            request.phase == Phase::Advance
+                && self.answer.first_hidden.is_none()
+                && self.answer.covered < request.wal_end
+        }) {
+            return Some(BACKLOG_INTERVAL);
         }
         is_within(self.requested_at, ALERT).then_some(ALERT_INTERVAL)
     }
@@ -209,6 +219,19 @@ mod tests {
         enter(gate, &[Phase::Release]);
         assert!(commit(gate, 5, 200) && commit(gate, 10, 300) && !gate.answer.has_failed);
         assert!(commit(gate, 6, 400) && gate.answer.has_failed);
+    }
+
+    #[test]
+    fn the_gate_polls_often_only_while_its_answer_is_about_to_change() {
+        let gate = &mut HoldGate::new("s", &[0]);
+        assert_eq!(gate.choose_interval(), None);
+        enter(gate, &[Phase::Listen, Phase::Pause, Phase::Advance]);
+        gate.phase_began_at = Some(Instant::now() + ALERT);
+        assert_eq!(gate.choose_interval(), Some(HURRY_INTERVAL));
+        (gate.phase_began_at, gate.requested_at) = (None, gate.phase_began_at);
+        assert_eq!(gate.choose_interval(), Some(BACKLOG_INTERVAL));
+        assert!(!commit(gate, 5, 200));
+        assert_eq!(gate.choose_interval(), Some(ALERT_INTERVAL));
     }
 
     #[test]
