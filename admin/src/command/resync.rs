@@ -61,15 +61,27 @@ pub async fn request_copies(
     let stream = lifecycle::read_stream(config, &subscriber).await?;
     location::refuse_copy(&subscriber, &stream.name).await?;
     let mut tables = tables(config, options, &subscriber).await?;
-    let shared = remove_shared(config, options, &subscriber, &mut tables).await?;
+    let mut shared = remove_shared(config, options, &subscriber, &mut tables).await?;
     let mut restorer = None;
     if is_whole && restore::is_wanted(config) {
         restorer = Some(SchemaRestorer::open(config, options, &stream, operator).await?);
     }
-    let must_restart = end.is_some() || restorer.as_ref().is_some_and(|one| one.has_work);
     let mut recovery = None;
     if options.all {
-        recovery = recovery::diagnose(config, &subscriber, &stream, must_restart).await?;
+        recovery = recovery::diagnose(config, &subscriber, &stream, end.is_some()).await?;
+    }
+    // A migration that is on its way is no reason to restart a sound stream.
+    if let Some(restorer) = restorer
+        .as_mut()
+        .filter(|one| one.has_work && recovery.is_none())
+    {
+        Box::pin(restorer.await_stream()).await?;
+        tables = self::tables(config, options, &subscriber).await?;
+        shared = remove_shared(config, options, &subscriber, &mut tables).await?;
+    }
+    let must_restart = end.is_some() || restorer.as_ref().is_some_and(|one| one.has_work);
+    if must_restart && end.is_none() && recovery.is_none() {
+        recovery = recovery::diagnose(config, &subscriber, &stream, true).await?;
     }
     // A stream that continues brings its schema changes itself.
     let mut restorer = restorer.filter(|_| recovery.is_some());

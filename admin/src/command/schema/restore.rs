@@ -11,6 +11,7 @@ mod limits;
 mod renames;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use walbraid_catalog::{
     CopyNeed, DeferredStatement, MigrationPlan, MigrationStep, ObjectId, ObjectKind, StepAction,
@@ -25,6 +26,7 @@ use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::ResyncArgs;
+use crate::schema::ddl::catch_up::{SettledComparison, read_last_change};
 use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison, SchemaPosition};
 use crate::servers::subscriber::fan_out;
@@ -36,6 +38,8 @@ const APPLICATION: &str = "walbraid resync";
 
 /// Attempts to read the limits before a migration outdates the publisher's description.
 const DESCRIPTIONS_MAX: usize = 10;
+
+const SETTLING_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Whether `resync --all` restores the schema. Without replicated DDL it is the user's, and in
 /// two-way replication a difference can be this node's own migration.
@@ -67,7 +71,7 @@ pub(crate) struct SchemaRestorer<'a> {
     operator: &'static dyn Operator,
     migration: SchemaMigration<'a>,
     limits: ReplicationLimits,
-    /// Whether the first comparison calls for a statement.
+    /// Whether the comparison before any change calls for a statement.
     pub(crate) has_work: bool,
     /// The last comparison, without the differences that replication would not have removed.
     comparison: SchemaComparison,
@@ -89,9 +93,7 @@ impl<'a> SchemaRestorer<'a> {
         let mut comparison = servers.compare(config).await?;
         let limits = ReplicationLimits::read(config, &servers).await?;
         let withheld = limits.restrict(&mut comparison);
-        let may_drop = options.allow_drop || !options.yes;
-        let missing = missing(&servers.subscriber, &servers.published.tables).await?;
-        let has_work = runnable(&comparison.plan(may_drop)).next().is_some() || !missing.is_empty();
+        let has_work = needs_statement(options, &servers, &comparison).await?;
         // A command that ends halfway leaves a copy request with each statement that needs one.
         let mut migration = SchemaMigration::new(config, servers, CopyPolicy::Always);
         (migration.allows_drop, migration.may_empty) = (options.allow_drop, true);
@@ -107,6 +109,22 @@ impl<'a> SchemaRestorer<'a> {
             withheld,
             deferred: Vec::new(),
         })
+    }
+
+    /// Lets a running stream apply the schema changes that are on their way, and compares again.
+    pub(crate) async fn await_stream(&mut self) -> Result<(), Stop> {
+        let (config, servers) = (self.config, &mut self.migration.servers);
+        let earlier = read_last_change(config, &servers.subscriber).await?;
+        match SettledComparison::make(config, servers, SETTLING_TIME_MAX).await? {
+            Some(settled) => {
+                self.comparison = settled.comparison;
+                self.withheld = self.limits.restrict(&mut self.comparison);
+                self.has_work = needs_statement(self.options, servers, &self.comparison).await?;
+            }
+            // A stream that follows a long migration will bring its rest too.
+            None => self.has_work = read_last_change(config, &servers.subscriber).await? == earlier,
+        }
+        Ok(())
     }
 
     /// A description for the confirmation.
@@ -307,6 +325,16 @@ impl<'a> SchemaRestorer<'a> {
         let mut errors = self.migration.refused.errors.into_iter();
         errors.next().map_or(Ok(is_restored), Err)
     }
+}
+
+async fn needs_statement(
+    options: &ResyncArgs,
+    servers: &SchemaComparer,
+    comparison: &SchemaComparison,
+) -> Result<bool, Stop> {
+    let may_drop = options.allow_drop || !options.yes;
+    let missing = missing(&servers.subscriber, &servers.published.tables).await?;
+    Ok(runnable(&comparison.plan(may_drop)).next().is_some() || !missing.is_empty())
 }
 
 fn may_hide_rows(step: &MigrationStep) -> bool {

@@ -191,7 +191,7 @@ pub(super) async fn warn_of_untrusted_owners(
     owners.retain(|owner| !options.trusted_roles.contains(owner));
     if !owners.is_empty() {
         let message = format!(
-            "the later code and ownership of these untrusted roles are only reported: {}",
+            "the later code of these untrusted roles are only reported: {}",
             list(&owners)
         );
         let all = [&options.trusted_roles[..], &owners[..]].concat().join(",");

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Error, Row, SimpleQueryMessage};
 use walbraid_catalog::{
     CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
@@ -12,6 +13,7 @@ use walbraid_catalog::{
     select_piece,
 };
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_wire::LISTING_MAX_ATTEMPTS;
 
 use crate::servers::session::Session;
 
@@ -102,10 +104,25 @@ pub(super) async fn describe_listed(
 ) -> Result<(CatalogSchema, Vec<(ObjectId, CatalogAddress)>), Error> {
     let settings = if list.is_some() { USE_INDEXES } else { "" };
     let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings}");
-    session.batch_execute(&begin).await?;
-    let described = describe_in_transaction(session, lowest_major, translator, list).await?;
-    session.batch_execute("COMMIT").await?;
-    Ok(described)
+    let mut attempts = 1;
+    loop {
+        session.batch_execute(&begin).await?;
+        match describe_in_transaction(session, lowest_major, translator, list).await {
+            // The functions that print definitions ignore the snapshot, and miss a dropped object.
+            Err(error)
+                if error.code() == Some(&SqlState::INTERNAL_ERROR)
+                    && attempts < LISTING_MAX_ATTEMPTS =>
+            {
+                session.batch_execute("ROLLBACK").await?;
+                attempts += 1;
+            }
+            described => {
+                let described = described?;
+                session.batch_execute("COMMIT").await?;
+                return Ok(described);
+            }
+        }
+    }
 }
 
 /// Like [`describe_listed`], in the session's open transaction.

@@ -6,6 +6,7 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::log::event;
+    use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -177,6 +178,31 @@ mod long {
         pipeline.run(&resync).await.expect(0);
         migrate(&bed.publisher().await, MIGRATION).await;
         pipeline.start_producer();
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_migration_on_its_way_does_not_make_a_resync_restart_the_stream() {
+        let (bed, mut pipeline) = set_up_with_schema().await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        migrate(&publisher, MIGRATION).await;
+        let start = "SELECT start_lsn FROM walbraid.streams";
+        let earlier_start = subscriber.value(start).await;
+        let mut resync = Process::start(&pipeline.config, &["resync", "--all", "--yes"]);
+        let is_waiting = "SELECT count(*) > 0 FROM pg_stat_activity
+            WHERE application_name = 'walbraid resync' AND query ~ 'pg_logical_emit_message'";
+        until("the command waits for the stream", PATIENCE, async || {
+            publisher.holds(is_waiting).await.then_some(())
+        })
+        .await;
+        pipeline.start_producer();
+        assert_eq!(resync.end().await, 0);
+        assert_eq!(subscriber.value(start).await, earlier_start);
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
