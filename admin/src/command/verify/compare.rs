@@ -10,7 +10,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use super::align::ServerPair;
-use super::plan::ComparisonPlan;
+use super::plan::{ComparedColumn, ComparisonPlan};
 use super::scan::{HashQuery, scan_rows};
 
 /// Rows of both servers whose hashes are in memory at once, at 32 bytes each.
@@ -317,8 +317,7 @@ async fn turn_on_relay(
     plan: &ComparisonPlan,
     differences: &[RowDifference],
 ) -> Result<bool, Stop> {
-    // Only a printed value can be printed differently.
-    if plan.is_relayed.get() || plan.columns.iter().all(|column| column.direct.is_some()) {
+    if plan.is_relayed.get() || !plan.columns.iter().any(ComparedColumn::is_printed) {
         return Ok(false);
     }
     let published = differences

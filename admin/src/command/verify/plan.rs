@@ -39,6 +39,11 @@ impl ComparedColumn {
         quote::identifier(&self.name)
     }
 
+    /// Whether its hash depends on how a server prints its values.
+    pub(super) fn is_printed(&self) -> bool {
+        self.direct.is_none_or(|kind| kind == DirectHash::Printed)
+    }
+
     pub fn text(&self) -> String {
         output(&self.sql())
     }
@@ -140,8 +145,8 @@ impl ComparisonPlan {
         format!("({} & {mask})", self.key_hash(side))
     }
 
-    /// Printing a row costs more than reading it. So only the columns without a [`DirectHash`] hash
-    /// are printed, and the hash of that text seeds the others.
+    /// Printing a row costs more than reading it. So only the columns without a [`DirectHash`] are
+    /// printed as a row, and the hash of that text seeds the others.
     fn hash<'a>(&self, columns: impl Iterator<Item = &'a ComparedColumn>, side: usize) -> String {
         let (mut direct, mut printed) = (Vec::new(), Vec::new());
         for column in columns {
@@ -167,24 +172,27 @@ impl ComparisonPlan {
     }
 }
 
-/// The types whose stored values are equal exactly if their texts are.
+/// How a column of the same type on both servers is hashed by itself. The stored values of all but
+/// the last kind are equal exactly if their texts are.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DirectHash {
     Integer,
     Text,
     Padded,
     Uuid,
+    Printed,
 }
 
 impl DirectHash {
-    pub(super) fn of(column: &ColumnType<'_>) -> Option<Self> {
+    pub(super) fn of(column: &ColumnType<'_>) -> Self {
         match column.base {
-            _ if column.is_array || !column.is_builtin => None,
-            "text" | "character varying" => Some(Self::Text),
+            _ if column.is_array || !column.is_builtin => Self::Printed,
+            "text" | "character varying" => Self::Text,
             // Without a length, trailing spaces can differ, and the hash ignores them.
-            "bpchar" if column.exact != column.base => Some(Self::Padded),
-            "uuid" => Some(Self::Uuid),
-            _ => column.is_integer().then_some(Self::Integer),
+            "bpchar" if column.exact != column.base => Self::Padded,
+            "uuid" => Self::Uuid,
+            _ if column.is_integer() => Self::Integer,
+            _ => Self::Printed,
         }
     }
 
@@ -194,6 +202,11 @@ impl DirectHash {
             // hashint8extended folds its argument to 32 bits. All 64 bits of a seed count.
             Self::Integer => {
                 return format!("hashint4extended({is_null}, {seed} # coalesce({value}::int8, 0))");
+            }
+            // IS NULL would also hold for a composite value whose fields are all null.
+            Self::Printed => {
+                let text = format!("concat({value}) COLLATE \"C\"");
+                return format!("hashtextextended({text}, {seed} # num_nulls({value}))");
             }
             Self::Text => ("hashtextextended", "'' COLLATE \"C\""),
             Self::Padded => ("hashbpcharextended", "'' COLLATE \"C\""),

@@ -339,7 +339,7 @@ fn column(
         name: name.to_owned(),
         values: conversion::values(&quoted, [&from, &to], may_narrow, &pair.zone),
         reread: conversion::reread(&quoted, [&from, &to], pair.config.schema_map()),
-        direct: DirectHash::of(&to).filter(|_| is_alike),
+        direct: is_alike.then(|| DirectHash::of(&to)),
         is_key: source.get("key"),
         key_place: source
             .get::<_, Option<i32>>("key_place")

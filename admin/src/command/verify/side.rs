@@ -42,6 +42,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("work_mem", "32MB"),
     // The planner expects a group for each key, and would sort the rows into their buckets.
     ("enable_sort", "off"),
+    // Planning the query of a table's columns takes longer than running it.
+    ("plan_cache_mode", "force_generic_plan"),
     ("max_parallel_workers_per_gather", "0"),
     ("statement_timeout", "0"),
     ("lock_timeout", "30s"),
