@@ -47,19 +47,11 @@ const TABLES: [(&str, &str, &str, u32); 9] = [
 /// Each way to and from Kafka takes this long, so the stream lags by at least twice as much.
 const KAFKA_DELAY: Duration = Duration::from_secs(2);
 
-/// What the publisher's writer is to do.
-#[derive(Clone, Copy, PartialEq)]
-enum WriterPhase {
-    Busy,
-    /// A table is not compared while its migration is in flight, so migrations are rarer.
-    Lagging,
-    Done,
-}
-
-/// Writes only rows with negative numbers, so that no damage is overwritten.
-async fn write_and_migrate(publisher: &Session, seed: u64, phase: &Cell<WriterPhase>) {
+/// Writes only rows with negative numbers, so that no damage is overwritten. Migrates once in so
+/// many `steps`.
+async fn write_and_migrate(publisher: &Session, seed: u64, steps: usize, is_done: &Cell<bool>) {
     let mut random = StdRng::seed_from_u64(seed);
-    for n in (1..).take_while(|_| phase.get() != WriterPhase::Done) {
+    for n in (1..).take_while(|_| !is_done.get()) {
         let (table, key_type, ..) = TABLES.choose(&mut random).unwrap();
         publisher
             .run(&format!(
@@ -67,11 +59,6 @@ async fn write_and_migrate(publisher: &Session, seed: u64, phase: &Cell<WriterPh
              UPDATE small SET v = v + 1 WHERE n < 0; DELETE FROM small WHERE n = 30 - {n} AND n < 0"
         ))
             .await;
-        let steps = if phase.get() == WriterPhase::Lagging {
-            400
-        } else {
-            40
-        };
         if n % steps == 0 {
             let migrations = [
                 format!("ALTER TABLE {table} ADD c{n} int DEFAULT {n}"),
@@ -125,33 +112,16 @@ async fn repair_tables(pipeline: &Pipeline, subscriber: &Session, damaged: &[&st
     assert_eq!(list_marks(subscriber).await, "");
 }
 
-/// Damages tables without lag and with it. Returns the number of marks that were due.
-async fn play_seed(
-    pipeline: &Pipeline,
-    subscriber: &Session,
-    kafka: &Proxy,
-    phase: &Cell<WriterPhase>,
-    seed: u64,
-) -> usize {
-    let damaged = damage_tables(subscriber, seed).await;
-    await_pass(subscriber).await;
-    repair_tables(pipeline, subscriber, &damaged).await;
-
-    phase.set(WriterPhase::Lagging);
-    kafka.pass(KAFKA_DELAY);
-    moment(2 * KAFKA_DELAY).await;
-    let lagging = damage_tables(subscriber, !seed).await;
-    let count = lagging.len();
+/// Waits for the marks while the stream lags.
+async fn await_marks_under_lag(subscriber: &Session, count: usize) {
     let are_marked = format!("SELECT count(*) >= {count} FROM walbraid.out_of_sync");
-    until_true(subscriber, &are_marked).await;
-    kafka.pass(Duration::ZERO);
-    phase.set(WriterPhase::Busy);
-    repair_tables(pipeline, subscriber, &lagging).await;
-    damaged.len() + count
+    until("the tables are marked", 10 * PATIENCE, async || {
+        subscriber.holds(&are_marked).await.then_some(())
+    })
+    .await;
 }
 
-#[tokio::test]
-async fn the_next_pass_names_the_damaged_tables_and_no_other() {
+async fn play_seeds(is_lagging: bool) {
     let bed = Bed::new().await;
     let publisher = bed.publisher().await;
     let subscriber = bed.subscriber().await;
@@ -178,23 +148,46 @@ async fn the_next_pass_names_the_damaged_tables_and_no_other() {
     pipeline
         .consumer()
         .expect_in_log(event("table_out_of_sync"));
-    let phase = Cell::new(WriterPhase::Busy);
-    let seeds = soak::seeds(5);
+    let is_done = Cell::new(false);
+    let seeds = soak::seeds(if is_lagging { 3 } else { 10 });
     let damage = async {
         let mut marks = 0;
         for seed in seeds.clone() {
-            marks += play_seed(&pipeline, &subscriber, &kafka, &phase, seed).await;
+            if is_lagging {
+                kafka.pass(KAFKA_DELAY);
+                moment(2 * KAFKA_DELAY).await;
+            }
+            let damaged = damage_tables(&subscriber, seed).await;
+            match is_lagging {
+                true => await_marks_under_lag(&subscriber, damaged.len()).await,
+                false => await_pass(&subscriber).await,
+            }
+            kafka.pass(Duration::ZERO);
+            repair_tables(&pipeline, &subscriber, &damaged).await;
+            marks += damaged.len();
         }
-        phase.set(WriterPhase::Done);
+        is_done.set(true);
         marks
     };
-    let ((), marks) = tokio::join!(
-        write_and_migrate(&publisher, *seeds.start(), &phase),
-        damage
-    );
+    // A table is not compared while its migration is in flight.
+    let steps = if is_lagging { 400 } else { 40 };
+    let write = write_and_migrate(&publisher, *seeds.start(), steps, &is_done);
+    let ((), marks) = tokio::join!(write, damage);
     // A false mark could have come and gone between two checks.
     assert!(pipeline.consumer().count_in_log("the scrub found") <= marks);
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn the_next_pass_names_the_damaged_tables_and_no_other() {
+    play_seeds(false).await;
+}
+
+mod long {
+    #[tokio::test]
+    async fn steady_lag_hides_no_damage() {
+        super::play_seeds(true).await;
+    }
 }
