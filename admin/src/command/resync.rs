@@ -93,13 +93,8 @@ pub async fn request_copies(
         consequences.extend(export_loss::describe_outbox_loss(config).map(str::to_owned));
     }
     consequences.extend(end.map(describe_discarded));
-    consequences.extend(
-        config
-            .consumer
-            .replication
-            .is_delayed()
-            .then(|| DELAYED.to_owned()),
-    );
+    let is_delayed = config.consumer.replication.is_delayed();
+    consequences.extend(is_delayed.then(|| DELAYED.to_owned()));
     consequences.push(format!(
         "A new copy replaces all rows of {} on the subscriber: {}. Changes made only on the \
          subscriber are lost.",
