@@ -148,6 +148,8 @@ async fn play_seeds(is_lagging: bool) {
     pipeline
         .consumer()
         .expect_in_log(event("table_out_of_sync"));
+    // The processes could not start with Kafka's delay.
+    pipeline.catch_up().await;
     let is_done = Cell::new(false);
     let seeds = soak::seeds(if is_lagging { 3 } else { 10 });
     let damage = async {
