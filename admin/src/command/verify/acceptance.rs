@@ -90,7 +90,7 @@ async fn compare_table(
     Ok(accept_differences(&found, limits))
 }
 
-/// What `found` has beyond the `limits` that the table has in any case.
+/// Accepts the differences in `found`, except the kinds that `limits` tolerates anyway.
 fn accept_differences(found: &TableComparison, limits: DifferenceCounts) -> AcceptedDifferences {
     let beyond = |count, limit| if limit > 0 { 0 } else { count };
     let counts = DifferenceCounts(found.counts).combine(limits, beyond);

@@ -330,14 +330,16 @@ async fn turn_on_relay(
         let range = RowLocation::select(places);
         let own = sum_buckets(pair, plan, 0, Some(&range), 1).await?;
         plan.is_relayed.set(true);
-        match sum_buckets(pair, plan, 0, Some(&range), 1).await {
-            Ok(relayed) if relayed != own => return Ok(true),
-            // A value that the subscriber refuses is a real difference.
-            Err(stop) if stop.kind != StopKind::SubscriberShape => {
-                plan.is_relayed.set(false);
-                return Err(stop);
-            }
-            _ => plan.is_relayed.set(false),
+        let relayed = sum_buckets(pair, plan, 0, Some(&range), 1).await;
+        if relayed.as_ref().is_ok_and(|relayed| *relayed != own) {
+            return Ok(true);
+        }
+        plan.is_relayed.set(false);
+        // A value that the subscriber refuses is a real difference.
+        if let Err(stop) = relayed
+            && stop.kind != StopKind::SubscriberShape
+        {
+            return Err(stop);
         }
     }
     Ok(false)

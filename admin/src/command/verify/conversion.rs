@@ -103,8 +103,8 @@ pub(super) fn output(value: &str) -> String {
     format!("(CASE WHEN num_nulls({value}) = 0 THEN concat({value}) COLLATE \"C\" END)")
 }
 
-/// What stands for the publisher's value on the subscriber, where `column` holds its text. A value
-/// of another type stays text, because [`values`] converts it.
+/// The expression with which the subscriber reads the publisher's text in `column`. A value of
+/// another type stays text, because [`values`] converts it.
 pub(super) fn reread(
     column: &str,
     [source, target]: [&ColumnType<'_>; 2],

@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, timeout_at};
-use walbraid_consumer::table_sync::{self, OtherWriters};
+use walbraid_consumer::table_sync::OtherWriters;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::scrubs;
 use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
+use walbraid_subscriber::store::table_sync::read_unready_progress;
 
 use super::align::ServerPair;
 use super::compare;
@@ -75,8 +76,7 @@ pub(super) async fn compare_pending(
             None => pair.align(None).await?,
         };
         let compared_at = scrubs::read_clock(pair.subscriber.main()).await?;
-        let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
-        copies.retain(|copy| copy.state != table_sync::State::Ready);
+        let copies = read_unready_progress(pair.subscriber.main(), &config.stream).await?;
         let round = ComparisonRound {
             pair,
             writers: &writers,

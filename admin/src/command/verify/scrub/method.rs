@@ -30,7 +30,7 @@ pub(super) enum ReadMethod {
     Whole,
 }
 
-/// What a process has learned about reading a table. It is not stored.
+/// The facts that decide how a table is read. They are kept only in memory.
 #[derive(Default)]
 pub(super) struct TableEffort {
     range_rows: Option<i64>,
