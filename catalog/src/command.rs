@@ -21,7 +21,7 @@ mod steps;
 use std::collections::BTreeSet;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, ReportedName, SchemaChange};
+use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote::{identifier, qualified, readable};
 
@@ -69,10 +69,8 @@ pub enum StepFailure {
 /// One statement.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct CommandStep {
-    /// The object, for people.
-    pub object: String,
-    /// The same object as data.
-    name: Option<ReportedName>,
+    /// The object, for an error or a report.
+    pub object: ObjectLabel,
     /// The statement, followed by those to try if it fails.
     pub statements: Vec<String>,
     /// The statement that works once the table is empty, if that is another one.
@@ -96,19 +94,9 @@ pub struct CommandStep {
 }
 
 impl CommandStep {
-    /// Its object, for a report.
-    pub fn to_label(&self) -> ObjectLabel {
-        ObjectLabel {
-            text: self.object.clone(),
-            name: self.name.clone(),
-        }
-    }
-
     fn new(object: impl Into<ObjectLabel>, sql: String, failure: StepFailure) -> Self {
-        let label = object.into();
         Self {
-            object: label.text,
-            name: label.name,
+            object: object.into(),
             statements: vec![sql],
             on_empty_table: None,
             table: None,
@@ -131,7 +119,7 @@ pub struct CommandPlan {
     /// The statements, in order.
     pub steps: Vec<CommandStep>,
     /// The objects that are not carried, each with the reason.
-    pub reports: Vec<(String, String)>,
+    pub reports: Vec<(ObjectLabel, String)>,
     /// Like `reports`, for what a comparison of the schemas does not show.
     pub uncompared_reports: Vec<(String, String)>,
     /// The tables whose existing rows have unknown values afterwards.
@@ -140,27 +128,11 @@ pub struct CommandPlan {
     pub created: BTreeSet<TableName>,
     /// The subscriber must be described again after the steps, for a further plan.
     pub has_more: bool,
-    /// The name of each object in `reports`, whose type is released.
-    reported_names: Vec<Option<ReportedName>>,
 }
 
 impl CommandPlan {
-    /// The `reports`, with the names of their objects.
-    pub fn list_reports(&self) -> impl Iterator<Item = (ObjectLabel, &str)> {
-        self.reports
-            .iter()
-            .enumerate()
-            .map(|(place, (text, reason))| {
-                let text = text.clone();
-                let name = self.reported_names.get(place).cloned().flatten();
-                (ObjectLabel { text, name }, reason.as_str())
-            })
-    }
-
     fn report(&mut self, object: impl Into<ObjectLabel>, reason: String) {
-        let label = object.into();
-        self.reports.push((label.text, reason));
-        self.reported_names.push(label.name);
+        self.reports.push((object.into(), reason));
     }
 }
 

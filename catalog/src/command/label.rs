@@ -10,7 +10,7 @@ use crate::name::{find_qualified, split_name};
 use crate::object::{ObjectId, ObjectKind};
 
 /// An object in a message.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ObjectLabel {
     /// For people.
     pub text: String,

@@ -77,23 +77,23 @@ impl ChangeApplier<'_> {
                 .plan_restrictions(holders)
                 .map_err(Failure::Definite)
         };
-        let mut plan = CommandPlan::default();
-        plan.steps = plan_for(holders)?.into_iter().map(|one| one.step).collect();
-        if plan.steps.is_empty() {
+        let steps = Vec::from_iter(plan_for(holders)?.into_iter().map(|one| one.step));
+        if steps.is_empty() {
             return Ok(());
         }
+        let plan = CommandPlan {
+            steps,
+            ..CommandPlan::default()
+        };
         self.run_plan(&plan).await?;
         *holders = read_holders(self.session, planner.list_names()).await?;
         for left in plan_for(holders)? {
             let (object, statement) = (&left.step.object, left.step.statements.concat());
             if left.hides_rows {
-                return Err(refuse_restriction(object, &statement));
+                return Err(refuse_restriction(&object.text, &statement));
             }
             let reason = "the apply role does not own it, or cannot act as the grantor";
-            self.report(
-                &left.step.to_label().to_aspect("the revocations on"),
-                reason,
-            );
+            self.report(&object.to_aspect("the revocations on"), reason);
         }
         Ok(())
     }

@@ -44,8 +44,8 @@ impl ChangeApplier<'_> {
                 return Err(Failure::Definite(stop.clone()));
             }
         }
-        for (object, reason) in plan.list_reports() {
-            self.report(&object, reason);
+        for (object, reason) in &plan.reports {
+            self.report(object, reason);
         }
         for (object, reason) in &plan.uncompared_reports {
             self.report(&ObjectLabel::of_text(object), reason)
@@ -72,13 +72,14 @@ impl ChangeApplier<'_> {
         let (session, stream) = (self.session, &self.context.config.stream);
         let first = step.statements.first().map_or("", String::as_str);
         tracing::debug!(statement = first, "repeating a schema change");
+        let refuse_step = |refusal: &DbError| refuse(&step.object.text, first, refusal);
         if step.failure == StepFailure::Stop && step.table.is_none() && step.statements.len() == 1 {
             // A savepoint would keep a new enum's later labels from being used in this transaction.
             let Err(error) = session.batch_execute(first).await else {
                 return Ok(());
             };
             let refusal = read_refusal(error)?;
-            return Err(Failure::Definite(refuse(&step.object, first, &refusal)));
+            return Err(Failure::Definite(refuse_step(&refusal)));
         }
         let mut emptied = BTreeSet::new();
         let refusal = loop {
@@ -123,7 +124,7 @@ impl ChangeApplier<'_> {
             }
             if step.failure == StepFailure::Stop {
                 let hint = self.advise_on_rows(&failing, table).await?;
-                let stop = refuse(&step.object, first, &refusal).hint(hint);
+                let stop = refuse_step(&refusal).hint(hint);
                 return Err(Failure::Definite(stop));
             }
             break refusal;
@@ -135,15 +136,15 @@ impl ChangeApplier<'_> {
             StepFailure::ReportIfPresent if step.role.is_some() => {
                 let reason = "its owner is not in ddl.trusted_roles, and cannot do that on the \
                               subscriber";
-                self.report(&step.to_label(), reason);
+                self.report(&step.object, reason);
             }
             StepFailure::Report | StepFailure::ReportIfPresent => {
                 self.report(
-                    &step.to_label(),
+                    &step.object,
                     &format!("it failed: {}", describe_refusal(&refusal)),
                 );
             }
-            _ => return Err(Failure::Definite(refuse(&step.object, first, &refusal))),
+            _ => return Err(Failure::Definite(refuse_step(&refusal))),
         }
         Ok(())
     }

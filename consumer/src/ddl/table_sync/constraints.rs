@@ -92,7 +92,7 @@ impl ChangeApplier<'_> {
                 return Ok(false);
             }
             if !add_unchecked(session, addition).await? {
-                self.report(&step.to_label(), "archived rows do not meet it");
+                self.report(&step.object, "archived rows do not meet it");
             }
             return Ok(true);
         }
