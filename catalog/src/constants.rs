@@ -7,16 +7,7 @@ use walbraid_schemas::ddl::{ObjectDescription, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 
 use crate::name::{split_identifier, split_literal, split_qualified};
-use crate::object::ObjectKind;
-
-/// The facts that PostgreSQL prints from a stored expression.
-const EXPRESSIONS: [&str; 5] = [
-    "default",
-    "definition",
-    "generated",
-    "partition key",
-    "query",
-];
+use crate::object::{EXPRESSION_FACTS, ObjectKind};
 
 /// The type of a constant.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -107,7 +98,7 @@ fn replace_in_object(
     object: &mut ObjectDescription,
     replace: &mut impl FnMut(&ConstantType, &str) -> Option<String>,
 ) {
-    for name in EXPRESSIONS {
+    for name in EXPRESSION_FACTS {
         if let Some(sql) = object.facts.get_mut(name) {
             *sql = replace_literals(sql, |text, after, _| {
                 replace(&read_type(after.strip_prefix("::")?)?, text)

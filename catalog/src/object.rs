@@ -8,6 +8,15 @@ use walbraid_schemas::inventory::TableName;
 /// The name of the fact that holds the order of a table's columns.
 pub(crate) const COLUMN_ORDER: &str = "column order";
 
+/// The facts that PostgreSQL prints from a stored expression.
+pub(crate) const EXPRESSION_FACTS: [&str; 5] = [
+    "definition",
+    "generated",
+    "default",
+    "partition key",
+    "query",
+];
+
 /// The kind of an object. Objects that do not need each other are created in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectKind {

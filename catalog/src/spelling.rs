@@ -4,16 +4,7 @@
 //! versions. The caller has the target's server read and print both spellings, through a temporary
 //! object. That runs none of their code, and scans no table.
 
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
-
-/// The facts that can hold expressions.
-const FACTS: [&str; 5] = [
-    "definition",
-    "generated",
-    "default",
-    "partition key",
-    "query",
-];
+use crate::object::{CatalogObject, CatalogSchema, EXPRESSION_FACTS, ObjectId, ObjectKind};
 
 /// Two spellings of a fact that agree apart from their expressions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +27,7 @@ pub fn find_respellings(source: &CatalogSchema, target: &CatalogSchema) -> Vec<S
         else {
             continue;
         };
-        for fact in FACTS {
+        for fact in EXPRESSION_FACTS {
             if object.fact(fact) != other.fact(fact)
                 && let Some((frame, first)) = split(object, fact)
                 && let Some((other_frame, second)) = split(other, fact)

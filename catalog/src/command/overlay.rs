@@ -12,7 +12,7 @@ use walbraid_schemas::sql::quote::{identifier, literal};
 use super::{
     CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, split_identifier, whole_id,
 };
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, EXPRESSION_FACTS, ObjectId, ObjectKind};
 use crate::plan::statements;
 use crate::translation::NOT_EVALUATED;
 
@@ -147,23 +147,10 @@ impl<'a> SchemaOverlay<'a> {
                 return Ok(true);
             }
         }
-        let expression = |one: &CatalogObject| {
-            [
-                "definition",
-                "generated",
-                "default",
-                "partition key",
-                "query",
-            ]
-            .map(|fact| one.fact(fact).map(str::to_owned))
-        };
-        let is_same = old.as_ref().is_some_and(|old| {
-            expression(old) == expression(&new) && old.fact("inherits") == new.fact("inherits")
+        let runs_nothing_new = old.as_ref().is_some_and(|old| {
+            let mut facts = EXPRESSION_FACTS.into_iter().chain(["inherits", "type"]);
+            facts.all(|fact| old.fact(fact) == new.fact(fact))
         });
-        let runs_nothing_new = is_same
-            && old
-                .as_ref()
-                .is_some_and(|old| old.fact("type") == new.fact("type"));
         let is_inherited_trigger = new.kind() == ObjectKind::Trigger && new.is_inherited();
         let needs_admission =
             !runs_nothing_new && !is_inherited_trigger || new.translation_doubt().is_some();
