@@ -232,11 +232,7 @@ impl TableCreation {
         } else if is_among(&published.generated_columns) {
             return Some(statements::drop_expression(column));
         }
-        let has = |kind| {
-            self.source
-                .get(&ObjectId::new(kind, &column.id.name))
-                .is_some()
-        };
+        let has = |kind| self.source.get_part(&column.id, kind).is_some();
         let is_key =
             |one: &CatalogObject| one.note("index") == "key" && one.needs.contains(&column.id);
         let lacks_value = is_among(&published.unpublished_columns)

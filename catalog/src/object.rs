@@ -300,6 +300,11 @@ impl CatalogSchema {
         self.objects.get(id)
     }
 
+    /// A column's default or identity, which has the column's name.
+    pub(crate) fn get_part(&self, column: &ObjectId, kind: ObjectKind) -> Option<&CatalogObject> {
+        self.get(&ObjectId::new(kind, &column.name))
+    }
+
     /// The object followed by the tables of which it is a partition.
     pub fn ancestors<'a>(
         &'a self,

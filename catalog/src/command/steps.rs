@@ -9,7 +9,7 @@ use super::admission::is_code;
 use super::overlay::SchemaOverlay;
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, unquote_table};
 use crate::deferred::DeferredStatement;
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::{MigrationPlan, MigrationStep, StepAction, StepTiming, statements};
 
 impl CommandPlanner<'_> {
@@ -88,8 +88,8 @@ impl CommandPlanner<'_> {
                     step.on_empty_table = Some(statements::retype(object, Some("NULL")));
                 }
                 // An identity's sequence takes the type too, and its value can lie outside it.
-                let identity = ObjectId::new(ObjectKind::Identity, &object.id.name);
-                if source.get(&identity).is_some() && !self.rules.is_two_way {
+                let identity = source.get_part(&object.id, ObjectKind::Identity);
+                if identity.is_some() && !self.rules.is_two_way {
                     let (table, retype) = (object.note("table"), statements::retype(object, None));
                     let sql = format!("ALTER TABLE {table} ALTER {local} RESTART; {retype}");
                     step.statements.push(sql);

@@ -34,7 +34,7 @@ pub(super) fn fill_column<'a>(
             None => is_uncertain |= leaf.notes.contains_key("rewritten"),
         }
     }
-    let has_default = source.get(&ObjectId::new(ObjectKind::Default, &column.id.name));
+    let has_default = source.get_part(&column.id, ObjectKind::Default);
     let may_have_values =
         is_uncertain || has_default.is_some() || column.notes.contains_key("original");
     let copy = match values.len() {

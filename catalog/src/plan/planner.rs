@@ -342,8 +342,7 @@ impl<'a> MigrationPlanner<'a> {
 
     /// Adds a column together with its identity, which numbers the existing rows.
     fn plan_identity_column(&mut self, new: &CatalogObject, phase: PlanPhase) {
-        let id = ObjectId::new(ObjectKind::Identity, &new.id.name);
-        let Some(identity) = self.source.get(&id) else {
+        let Some(identity) = self.source.get_part(&new.id, ObjectKind::Identity) else {
             return;
         };
         self.planned.insert(&identity.id, phase);
@@ -359,11 +358,7 @@ impl<'a> MigrationPlanner<'a> {
     }
 
     fn drop_filling_default(&mut self, new: &CatalogObject, table: &ObjectId) {
-        if self
-            .source
-            .get(&ObjectId::new(ObjectKind::Default, &new.id.name))
-            .is_none()
-        {
+        if self.source.get_part(&new.id, ObjectKind::Default).is_none() {
             let sql = format!(
                 "ALTER TABLE {} ALTER {} DROP DEFAULT",
                 table.name,

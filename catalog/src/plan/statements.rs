@@ -4,7 +4,7 @@ use walbraid_schemas::sql::quote::literal;
 
 use super::grants::{self, REVOKED_FROM_OWNER};
 use super::{StepAction, properties};
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::translation::KEEPS_SCHEMA;
 
 /// How a fact is changed.
@@ -93,8 +93,7 @@ pub(crate) fn create_table(
     let define = |column: &&CatalogObject| {
         let mut sql = format!("\n    {}", define_column(column));
         // Parents with different defaults need one here. The right one follows.
-        let default = ObjectId::new(ObjectKind::Default, &column.id.name);
-        if parents.len() > 1 && source.get(&default).is_some() {
+        if parents.len() > 1 && source.get_part(&column.id, ObjectKind::Default).is_some() {
             sql += " DEFAULT NULL";
         }
         if column.fact("not null") == Some("true") {

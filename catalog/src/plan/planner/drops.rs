@@ -46,11 +46,7 @@ impl<'a> MigrationPlanner<'a> {
 
     /// Whether an extra column is required but has no value, and can stop being required.
     pub(super) fn loses_not_null(&self, old: &CatalogObject) -> bool {
-        let has = |kind| {
-            self.target
-                .get(&ObjectId::new(kind, &old.id.name))
-                .is_some()
-        };
+        let has = |kind| self.target.get_part(&old.id, kind).is_some();
         if old.fact("not null").is_none()
             || old.fact("generated").is_some()
             || has(ObjectKind::Default)
