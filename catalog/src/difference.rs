@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::column_order::select_columns;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 
 /// A value is shortened to this many characters in a message.
@@ -172,10 +173,7 @@ fn add_possible_renames(
 ) {
     let (source_parts, target_parts) = (source.parts(), target.parts());
     let columns = |parts: Option<&Vec<&CatalogObject>>| -> BTreeSet<String> {
-        let columns = parts
-            .into_iter()
-            .flatten()
-            .filter(|one| one.kind() == ObjectKind::Column);
+        let columns = select_columns(parts).into_iter();
         columns.map(|one| one.note("unquoted").to_owned()).collect()
     };
     let missing = differences

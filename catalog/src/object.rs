@@ -313,6 +313,17 @@ impl CatalogSchema {
         std::iter::successors(self.get(id), |table| self.get(&table.partition_parent()?))
     }
 
+    /// The tables that hold the rows of `table`: itself, or its partitions that have none below.
+    pub(crate) fn list_leaves(&self, table: &ObjectId) -> Vec<&CatalogObject> {
+        let is_leaf = |one: &&CatalogObject| one.fact("partition key").is_none();
+        if let Some(plain) = self.get(table).filter(is_leaf) {
+            return vec![plain];
+        }
+        let is_below = |leaf: &&CatalogObject| self.ancestors(&leaf.id).any(|one| one.id == *table);
+        let leaves = self.of_kind(ObjectKind::Table).filter(is_leaf);
+        leaves.filter(is_below).collect()
+    }
+
     /// The objects of one kind.
     pub fn of_kind(&self, kind: ObjectKind) -> impl Iterator<Item = &CatalogObject> {
         let from = self.objects.range(ObjectId::new(kind, "")..);

@@ -212,21 +212,14 @@ impl SchemaScope {
             return false;
         }
         let referenced = ObjectId::new(ObjectKind::Table, key.note("references"));
-        let Some(table) = source.get(&referenced) else {
+        if source.get(&referenced).is_none() {
             return true;
-        };
+        }
         let is_complete = |table: &CatalogObject| match self.replicated(source, &table.id) {
             Some(replicated) => !replicated.is_filtered,
             None => self.whole_schemas.contains(&table.schema) && table.fact("unlogged").is_some(),
         };
-        if table.fact("partition key").is_none() {
-            return is_complete(table);
-        }
-        source
-            .of_kind(ObjectKind::Table)
-            .filter(|leaf| leaf.fact("partition key").is_none())
-            .filter(|leaf| source.ancestors(&leaf.id).any(|one| one.id == referenced))
-            .all(is_complete)
+        source.list_leaves(&referenced).into_iter().all(is_complete)
     }
 
     fn ignore_own_grants(&self, source: &mut CatalogSchema, target: &mut CatalogSchema) {

@@ -8,6 +8,7 @@ use walbraid_schemas::{Stop, StopKind};
 use super::admission::is_code;
 use super::overlay::SchemaOverlay;
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, unquote_table};
+use crate::column_order::select_columns;
 use crate::deferred::DeferredStatement;
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::{MigrationPlan, MigrationStep, StepAction, StepTiming, statements};
@@ -175,10 +176,7 @@ fn plan_hierarchy(
             }
             None if parents.is_empty() => {}
             None => {
-                let all = parts.get(&new.id).into_iter().flatten().copied();
-                let mut columns =
-                    Vec::from_iter(all.filter(|one| one.kind() == ObjectKind::Column));
-                columns.sort_by_key(|column| column.position());
+                let columns = select_columns(parts.get(&new.id));
                 plan.created.extend(new.table_name());
                 let sql = statements::create_table(new, &columns, &parents, source);
                 let mut step = make_step(sql);

@@ -14,17 +14,8 @@ pub(super) fn fill_column<'a>(
     source: &'a CatalogSchema,
 ) -> (Option<&'a str>, Option<CopyNeed>) {
     let local = column.note("local");
-    let is_partitioned = |one: &CatalogObject| one.fact("partition key").is_some();
-    let leaves: Vec<&CatalogObject> = match source.get(table) {
-        Some(plain) if !is_partitioned(plain) => vec![plain],
-        _ => source
-            .of_kind(ObjectKind::Table)
-            .filter(|leaf| !is_partitioned(leaf))
-            .filter(|leaf| source.ancestors(&leaf.id).any(|one| one.id == *table))
-            .collect(),
-    };
     let (mut values, mut is_uncertain) = (BTreeSet::new(), false);
-    for leaf in leaves {
+    for leaf in source.list_leaves(table) {
         let id = ObjectId::new(ObjectKind::Column, format!("{}.{local}", leaf.id.name));
         match source
             .get(&id)

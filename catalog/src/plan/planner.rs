@@ -12,6 +12,7 @@ use super::existing_rows::{fill_column, only_widens};
 use super::selection::ObjectSelection;
 use super::statements::{self, FactRemedy};
 use super::{CopyNeed, MigrationPlan, MigrationStep, StepTiming, grants, properties};
+use crate::column_order::select_columns;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
 /// Steps run in this order, and within a phase in the order of their dependencies.
@@ -158,15 +159,7 @@ impl<'a> MigrationPlanner<'a> {
     }
 
     fn columns(&self, table: &CatalogObject) -> Vec<&'a CatalogObject> {
-        let parts = self
-            .source_parts
-            .get(&table.id)
-            .into_iter()
-            .flatten()
-            .copied();
-        let mut columns = Vec::from_iter(parts.filter(|one| one.kind() == ObjectKind::Column));
-        columns.sort_by_key(|column| column.position());
-        columns
+        select_columns(self.source_parts.get(&table.id))
     }
 
     /// The table, view or domain that the object belongs to.
