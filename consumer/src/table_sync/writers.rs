@@ -36,7 +36,7 @@ pub(crate) use self::content::{
 };
 pub use self::content::{has_rows_outside, name_own_rows};
 pub use self::filter::is_plain_expression;
-pub(crate) use self::history::{RowHistory, RowOrigin};
+pub(crate) use self::history::RowHistory;
 pub(crate) use self::truncate::list_truncated;
 
 const SUBSCRIPTIONS: &str = "

@@ -10,9 +10,7 @@ use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use crate::table_sync::writers::{
-    self, OtherWriter, OtherWriters, RowHistory, RowOrigin, TableContent,
-};
+use crate::table_sync::writers::{self, OtherWriter, OtherWriters, RowHistory, TableContent};
 use crate::table_sync::{self, Reason};
 
 /// How long a mark may wait for the DDL on the subscriber that would clear it without a copy.
@@ -45,7 +43,7 @@ pub(super) async fn request(
     let filled = writers::filled_by(sql, stream).await?;
     let (mut safe, mut doubtful) = (Vec::new(), Vec::new());
     for (table, marks) in due {
-        let is_ours = history.find_origin(&table, &filled, has_own_copy) == RowOrigin::Stream;
+        let is_ours = history.is_filled_by_stream(&table, &filled, has_own_copy);
         let Some(why) = others
             .find(&table, replication)
             .or((!is_ours).then_some(OtherWriter::EarlierRows))

@@ -6,17 +6,6 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_subscriber::marks::Mark;
 
-/// Where a table's first rows came from.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum RowOrigin {
-    /// The stream copied them, or found the table empty.
-    Stream,
-    /// The table joined the stream later, and was neither copied nor found empty.
-    Earlier,
-    /// Nothing is recorded. That prevents an automatic copy, but not a TRUNCATE.
-    Unknown,
-}
-
 /// The facts about the tables' first rows that follow from a stream's marks.
 #[derive(Debug, Default)]
 pub(crate) struct RowHistory {
@@ -41,32 +30,27 @@ impl RowHistory {
         history
     }
 
-    /// `filled` is the result of `filled_by`. `has_own_copy` says that `setup --copy` has run.
-    pub(crate) fn find_origin(
+    /// Whether the stream is known to have copied the table or found it empty, which an automatic
+    /// copy requires. `filled` is the result of `filled_by`. `has_own_copy` says that
+    /// `setup --copy` has run.
+    pub(crate) fn is_filled_by_stream(
         &self,
         table: &TableName,
         filled: &HashSet<TableName>,
         has_own_copy: bool,
-    ) -> RowOrigin {
-        if filled.contains(table) || has_own_copy && !self.uncopied.contains(table) {
-            RowOrigin::Stream
-        } else if self.added.contains(table) {
-            RowOrigin::Earlier
-        } else {
-            RowOrigin::Unknown
-        }
+    ) -> bool {
+        filled.contains(table) || has_own_copy && !self.uncopied.contains(table)
     }
 
-    /// Whether any table can have the origin [`RowOrigin::Earlier`].
+    /// Whether any table can be in [`Self::list_earlier`].
     pub(super) fn has_added_tables(&self) -> bool {
         !self.added.is_empty()
     }
 
-    /// The tables with the origin [`RowOrigin::Earlier`], which `setup --copy` does not affect.
+    /// The tables that joined the stream later, and were neither copied nor found empty. Only their
+    /// rows also prevent a TRUNCATE. `setup --copy` does not affect them.
     pub(super) fn list_earlier(&self, filled: &HashSet<TableName>) -> Vec<TableName> {
-        let is_earlier =
-            |table: &&TableName| self.find_origin(table, filled, false) == RowOrigin::Earlier;
-        self.added.iter().filter(is_earlier).cloned().collect()
+        self.added.difference(filled).cloned().collect()
     }
 }
 
@@ -76,7 +60,6 @@ mod tests {
 
     #[test]
     fn rows_are_the_streams_only_if_it_is_known_to_have_filled_the_table() {
-        use RowOrigin::{Earlier, Stream, Unknown};
         let table = TableName::new("public", "t");
         let added = Mark::with_cause(table.clone(), MarkCause::Added, "any reason");
         let attached = added.clone().about("partition");
@@ -84,20 +67,26 @@ mod tests {
         let mut withheld = redefined.clone();
         withheld.withheld = Some("any reason".to_owned());
         // Without and with `setup --copy`.
-        for (mark, expected) in [
-            (added, [Earlier, Earlier]),
-            (attached, [Unknown, Unknown]),
-            (redefined, [Unknown, Stream]),
-            (withheld, [Unknown, Unknown]),
+        for (mark, expected, is_earlier) in [
+            (added, [false, false], true),
+            (attached, [false, false], false),
+            (redefined, [false, true], false),
+            (withheld, [false, false], false),
         ] {
             let history = RowHistory::of(std::slice::from_ref(&mark));
             let find = |filled: &HashSet<TableName>| {
-                [false, true].map(|has_own_copy| history.find_origin(&table, filled, has_own_copy))
+                [false, true]
+                    .map(|has_own_copy| history.is_filled_by_stream(&table, filled, has_own_copy))
             };
             assert_eq!(find(&HashSet::new()), expected, "{mark:?}");
-            assert_eq!(find(&HashSet::from([table.clone()])), [Stream; 2]);
+            assert_eq!(find(&HashSet::from([table.clone()])), [true; 2]);
             let earlier = history.list_earlier(&HashSet::new());
-            assert_eq!(earlier.contains(&table), expected[0] == Earlier, "{mark:?}");
+            assert_eq!(earlier.contains(&table), is_earlier, "{mark:?}");
+            assert!(
+                history
+                    .list_earlier(&HashSet::from([table.clone()]))
+                    .is_empty()
+            );
         }
     }
 }
