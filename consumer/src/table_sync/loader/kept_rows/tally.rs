@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::SinkExt;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::text::escape::escape_copy_field;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::store::copy_chunks;
 
@@ -135,14 +136,17 @@ impl RowComparer<'_> {
             .read_versions(self.session, &mut cursor)
             .await?
         {
-            let mut lines = String::new();
+            let mut lines = Vec::new();
             for version in versions {
-                lines += &version.place.to_string();
+                lines.extend_from_slice(version.place.to_string().as_bytes());
                 for name in columns {
-                    let value = version.values.get(name.as_str()).and_then(Option::as_deref);
-                    append_field(&mut lines, value);
+                    lines.push(b'\t');
+                    match version.values.get(name.as_str()) {
+                        Some(Some(value)) => escape_copy_field(value.as_bytes(), &mut lines),
+                        _ => lines.extend_from_slice(b"\\N"),
+                    }
                 }
-                lines.push('\n');
+                lines.push(b'\n');
             }
             self.copy_lines("changed", lines.into()).await?;
         }
@@ -202,18 +206,4 @@ pub(super) fn hash_columns(columns: &[String]) -> String {
 /// The hash of these SQL expressions.
 pub(super) fn hash_values(values: &[String]) -> String {
     format!("sha256(textsend(ROW({})::text))", values.join(", "))
-}
-
-/// Appends a tab and a value in COPY's text format.
-fn append_field(line: &mut String, value: Option<&str>) {
-    line.push('\t');
-    let Some(value) = value else {
-        return line.push_str("\\N");
-    };
-    for letter in value.chars() {
-        match letter {
-            '\\' | '\t' | '\n' | '\r' => line.extend(letter.escape_default()),
-            _ => line.push(letter),
-        }
-    }
 }
