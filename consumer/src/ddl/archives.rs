@@ -17,7 +17,7 @@ use walbraid_subscriber::marks::Mark;
 use walbraid_subscriber::store::table_sync::filled;
 
 use super::context::DdlContext;
-use super::describe::{has_rows, quote_table, read_leaves};
+use super::describe::{has_rows, quote_table, read_leaves, read_table_name};
 use super::schema_change::ChangeApplier;
 use super::table_sync::CopyLedger;
 use super::table_sync::copy_causes::{list_changed_columns, read_row_count};
@@ -164,12 +164,9 @@ impl ChangeApplier<'_> {
 
 /// The table's highest partitioned ancestor, or the table itself.
 async fn find_root(session: &Session, table: &TableName) -> Result<TableName, Failure> {
-    let Some(row) = session.query(ROOT, &[&quote_table(table)]).await?.pop() else {
-        return Ok(table.clone());
-    };
-    let schema: &str = row.try_get("nspname")?;
-    let name: &str = row.try_get("relname")?;
-    Ok(TableName::new(schema, name))
+    let rows = session.query(ROOT, &[&quote_table(table)]).await?;
+    rows.first()
+        .map_or_else(|| Ok(table.clone()), read_table_name)
 }
 
 fn refuse_drop(table: &TableName) -> Failure {

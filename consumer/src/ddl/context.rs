@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use walbraid_catalog::SubscriberRules;
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::config::{ConsumerConfig, application_name};
 use walbraid_subscriber::conflicts::ConflictInbox;
@@ -37,6 +38,13 @@ pub(crate) struct DdlContext {
     pub(crate) origin: Option<String>,
     pub(crate) metrics: DdlMetrics,
     pub(crate) lane_metrics: LaneMetrics,
+}
+
+impl DdlContext {
+    /// Whether the table matches `exclude_tables`.
+    pub(super) fn excludes(&self, table: &TableName) -> bool {
+        self.config.replication.excludes(&table.schema, &table.name)
+    }
 }
 
 /// A session that may write to the lanes of one epoch.

@@ -97,13 +97,14 @@ pub(super) async fn read_leaves(
     table: &TableName,
 ) -> Result<Vec<TableName>, Failure> {
     let rows = session.query(LEAVES, &[&quote_table(table)]).await?;
-    let name = |row: &Row| {
-        Ok(TableName::new(
-            row.try_get::<_, &str>(0)?,
-            row.try_get::<_, &str>(1)?,
-        ))
-    };
-    rows.iter().map(name).collect()
+    rows.iter().map(read_table_name).collect()
+}
+
+/// The table that a row names in its columns `nspname` and `relname`.
+pub(super) fn read_table_name(row: &Row) -> Result<TableName, Failure> {
+    let schema: &str = row.try_get("nspname")?;
+    let name: &str = row.try_get("relname")?;
+    Ok(TableName::new(schema, name))
 }
 
 /// The table's OID, and whether it is partitioned.

@@ -13,13 +13,12 @@ use tokio_postgres::types::Oid;
 use walbraid_catalog::{ConstantType, replace_constants};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, ObjectDescription, SchemaChange};
-use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{LabelResolver, Session};
 use walbraid_subscriber::marks;
 use walbraid_subscriber::store::former_labels;
 use walbraid_subscriber::store::table_sync::cause::ChangedColumns;
 
-use super::describe::quote_table;
+use super::describe::{quote_table, read_table_name};
 use super::schema_change::ChangeApplier;
 
 /// The tables with a column that can hold a value of one of the types `$1`, and those columns.
@@ -135,9 +134,8 @@ impl ChangeApplier<'_> {
         let published = marks::published_tables(session, &context.config.stream).await?;
         let published = BTreeSet::from_iter(published.unwrap_or_default());
         for row in session.query(USERS, &[&enums]).await? {
-            let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-            let table = TableName::new(schema, name);
-            if published.contains(&table) && !context.config.replication.excludes(schema, name) {
+            let table = read_table_name(&row)?;
+            if published.contains(&table) && !context.excludes(&table) {
                 self.copy_values(&table, REUSED).await?;
                 let columns = ChangedColumns {
                     cast: row.try_get("columns")?,

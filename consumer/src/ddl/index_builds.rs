@@ -7,12 +7,11 @@ use tokio_postgres::error::DbError;
 use walbraid_catalog::{CommandStep, IndexBuild};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ReportedName, SchemaChange};
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote::literal;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::savepoint::attempt;
 
-use super::describe::quote_table;
+use super::describe::{quote_table, read_table_name};
 use super::reports::DdlReport;
 use super::schema_change::ChangeApplier;
 use super::steps::describe_refusal;
@@ -126,8 +125,7 @@ impl ChangeApplier<'_> {
             return Ok(false);
         }
         for row in session.query(ANCESTORS, &[&table]).await? {
-            let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-            build.uses.insert(TableName::new(schema, name));
+            build.uses.insert(read_table_name(&row)?);
         }
         index_builds::insert(session, stream, &build).await?;
         Ok(true)

@@ -134,13 +134,7 @@ impl ChangeApplier<'_> {
         let tables = marks::published_tables(self.session, stream).await?;
         for table in BTreeSet::from_iter(tables.unwrap_or_default()) {
             // The last inventory can still list a table that has just been dropped.
-            if !self
-                .context
-                .config
-                .replication
-                .excludes(&table.schema, &table.name)
-                && find_table(self.session, &table).await?.is_some()
-            {
+            if !self.context.excludes(&table) && find_table(self.session, &table).await?.is_some() {
                 let reason = format!("it may have missed a schema change, because {cause}");
                 self.copies
                     .mark(Mark::with_cause(table, MarkCause::Interrupted, reason));
@@ -266,12 +260,7 @@ impl ChangeApplier<'_> {
         {
             cause.published_versions = None;
         }
-        let was_skipped = former_name(subject).is_some_and(|former| {
-            self.context
-                .config
-                .replication
-                .excludes(&former.schema, &former.name)
-        });
+        let was_skipped = former_name(subject).is_some_and(|one| self.context.excludes(&one));
         if subject.moves == Some(PublicationMove::Joins) || was_skipped {
             if *target != name || !has_rows(session, target).await? {
                 return self.copy_rows(target, None, "it became published").await;

@@ -14,7 +14,9 @@ use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::marks::Mark;
 
-use super::describe::{find_table, has_rows, is_partition, quote_table, read_leaves};
+use super::describe::{
+    find_table, has_rows, is_partition, quote_table, read_leaves, read_table_name,
+};
 use super::enum_labels::USERS;
 use super::schema_change::ChangeApplier;
 use crate::table_sync::writers::{ColumnChoice, find_own_column, written_by};
@@ -145,7 +147,7 @@ impl ChangeApplier<'_> {
                 .query(USERS, &[&vec![row.try_get::<_, Oid>(0)?]])
                 .await?
             {
-                let table = TableName::new(row.try_get::<_, &str>(0)?, row.try_get::<_, &str>(1)?);
+                let table = read_table_name(&row)?;
                 self.protect_table(&table, effect).await?;
                 tables.push(table);
             }

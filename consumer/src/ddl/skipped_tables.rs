@@ -80,11 +80,7 @@ pub(super) async fn admit_returning(
             continue;
         };
         let former = TableName::new(schema, rename.from.as_str());
-        if context
-            .config
-            .replication
-            .excludes(&former.schema, &former.name)
-        {
+        if context.excludes(&former) {
             continue;
         }
         let found = session

@@ -13,7 +13,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::Session;
 
 use super::CopyLedger;
-use crate::ddl::describe::quote_table;
+use crate::ddl::describe::{quote_table, read_table_name};
 use crate::ddl::enum_labels::USERS;
 use crate::table_sync::loader::{ParkedOutcome, apply_parked};
 
@@ -41,10 +41,10 @@ impl CopyLedger {
         if !types.is_empty() {
             let types: Vec<Option<Oid>> = session.query_one(TYPES, &[&types]).await?.get("types");
             for row in session.query(USERS, &[&types]).await? {
-                let (schema, name): (&str, &str) = (row.get("nspname"), row.get("relname"));
+                let table = read_table_name(&row)?;
                 // Staged rows can have a label or an attribute that the type loses.
-                self.restart(&TableName::new(schema, name));
-                tables.insert(TableName::new(schema, name));
+                self.restart(&table);
+                tables.insert(table);
             }
         }
         for table in &tables {
