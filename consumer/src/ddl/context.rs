@@ -5,7 +5,6 @@ use std::sync::Arc;
 use walbraid_catalog::SubscriberRules;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sql::quote;
 use walbraid_subscriber::config::{ConsumerConfig, application_name};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::catalog::Session;
@@ -20,6 +19,7 @@ use walbraid_subscriber::store::table_sync::filled;
 use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;
 use crate::table_sync::gate::lock_requests;
+use crate::table_sync::loader::take_origin_sql;
 
 /// The roles that the apply role inherits from and can become, if the database has a capture.
 const ACTING_ROLES: &str = "
@@ -80,9 +80,7 @@ impl DdlSession {
             fence(&session, lanes).await?;
             if let Some(origin) = &context.origin {
                 session.batch_execute(&create_sql(origin)).await?;
-                let origin = quote::literal(origin);
-                let setup = format!("SELECT pg_replication_origin_session_setup({origin})");
-                session.batch_execute(&setup).await?;
+                session.batch_execute(&take_origin_sql(origin)).await?;
             }
             let mut rules = SubscriberRules {
                 major: session.server_version().major,

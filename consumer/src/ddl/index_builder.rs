@@ -20,7 +20,6 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::error::DbError;
 use walbraid_catalog::IndexBuild;
 use walbraid_reader::error::{Cause, Failure, Retry, in_time};
-use walbraid_schemas::sql::quote;
 use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
@@ -36,6 +35,7 @@ use super::describe::quote_table;
 use super::index_builds::report_failure;
 use super::other_streams::claim_index;
 use crate::table_sync::index_builds::{self, PendingIndex, read_pending_indexes};
+use crate::table_sync::loader::take_origin_sql;
 
 /// How often the pending indexes are read, and so about the longest that a build blocks the stream.
 const POLL: Duration = Duration::from_millis(200);
@@ -308,8 +308,7 @@ impl IndexBuilder {
             return Ok(Some(sql));
         };
         sql.batch_execute(&create_sql(origin)).await?;
-        let origin = quote::literal(origin);
-        let setup = format!("SELECT pg_replication_origin_session_setup({origin})");
+        let setup = take_origin_sql(origin);
         match sql.batch_execute(&setup).await.map_err(Failure::from) {
             Err(failure) if failure.is_for_want_of_origins() => tracing::warn!(
                 event = "index_build_without_origin",

@@ -277,7 +277,8 @@ fn share_lock_sql(stream: &str) -> String {
     )
 }
 
-fn take_origin_sql(origin: &str) -> String {
+/// The SQL that makes the session write under this replication origin.
+pub(crate) fn take_origin_sql(origin: &str) -> String {
     format!(
         "SELECT pg_replication_origin_session_setup({})",
         quote::literal(origin)
