@@ -14,14 +14,15 @@ use walbraid_subscriber::database::savepoint::attempt;
 use walbraid_subscriber::local_views::LiftedViews;
 use walbraid_subscriber::marks::{self, Mark};
 use walbraid_subscriber::store::deferred;
+use walbraid_subscriber::store::table_sync::filled;
 
 use super::context::DdlContext;
-use super::describe::{describe_subjects, find_table, has_rows, is_partition};
+use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
 use super::enum_labels::list_new_columns;
 use super::other_streams::OtherStreams;
 use super::reports::DdlReport;
 use super::schema_map::StreamBoundary;
-use super::table_sync::{CopyLedger, note_created};
+use super::table_sync::CopyLedger;
 use crate::table_sync::writers::sum_rows;
 
 /// Both servers describe objects and sum rows with these settings.
@@ -103,7 +104,9 @@ impl ChangeApplier<'_> {
             let is_created = created.contains(&subject.table_name());
             // From now on, the other streams must not truncate or drop a merged table.
             if is_created || merged.contains(&subject.table_name()) {
-                note_created(session, &self.context.config.stream, &subject.table_name()).await?;
+                // A copy may replace its rows, unless it has other writers.
+                let table = quote_table(&subject.table_name());
+                filled::add_created(session, &self.context.config.stream, &table).await?;
             }
             self.provisional.remove(&subject.table_name());
             self.check_rows(subject, is_created).await?;

@@ -24,7 +24,6 @@ use walbraid_subscriber::store::table_sync::cause::{self, CopyCause};
 use walbraid_subscriber::store::table_sync::{self, Reason, filled, steps};
 
 use super::context::DdlContext;
-use super::describe::quote_table;
 use crate::table_sync::writers::{name_own_rows, sum_versions};
 use crate::table_sync::{OtherWriter, OtherWriters};
 
@@ -322,14 +321,4 @@ async fn lock_rows(session: &Session, table: &TableName) -> Result<bool, Failure
     let lock = format!("LOCK {rows} IN SHARE ROW EXCLUSIVE MODE");
     session.batch_execute(&lock).await?;
     Ok(true)
-}
-
-/// Records that the stream writes to a new table. A copy may replace its rows, unless it has
-/// other writers.
-pub(super) async fn note_created(
-    session: &Session,
-    stream: &str,
-    table: &TableName,
-) -> Result<(), Failure> {
-    filled::add_created(session, stream, &quote_table(table)).await
 }

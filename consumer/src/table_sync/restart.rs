@@ -50,11 +50,6 @@ pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
     Err(Failure::definite(StopKind::Usage, message))
 }
 
-/// Ends the consumers' sessions. After [`begin`], they wait for the end of the recovery.
-pub async fn suspend(client: &Client, stream: &str) -> Result<(), Failure> {
-    fence(client, stream).await
-}
-
 /// Replaces `old` with `new`, which has one lane at each position. The caller must request a copy
 /// of every table in the same transaction.
 pub async fn restart(
@@ -64,7 +59,7 @@ pub async fn restart(
     positions: &[Position],
 ) -> Result<(), Failure> {
     let name = &old.name;
-    fence(sql, name).await?;
+    suspend(sql, name).await?;
     table_sync::index_builds::interrupt_all(sql, name).await?;
     let database = streams::database_oid(sql).await?;
     for lane in streams::lanes(sql, name).await? {
@@ -76,8 +71,9 @@ pub async fn restart(
     fan_out::start(sql, new, positions).await
 }
 
-/// Terminates the lanes' sessions, and holds their locks until the transaction ends.
-async fn fence(client: &Client, stream: &str) -> Result<(), Failure> {
+/// Terminates the lanes' sessions, and holds their locks until the transaction ends. After
+/// [`begin`], the consumers wait for the end of the recovery.
+pub async fn suspend(client: &Client, stream: &str) -> Result<(), Failure> {
     let terminate = "SELECT pg_terminate_backend(pid, $2) FROM unnest($1::int4[]) pid
                      WHERE pid <> pg_backend_pid()";
     for _ in 0..FENCE_ROUNDS_MAX {

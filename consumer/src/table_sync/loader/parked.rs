@@ -89,16 +89,6 @@ impl ParkedChanges {
         Ok(self.snapshot_lsn)
     }
 
-    /// The size of the changes that commit from `start` on and below `end`.
-    pub(super) async fn size_bytes(
-        &self,
-        session: &Session,
-        start: Lsn,
-        end: Lsn,
-    ) -> Result<u64, Failure> {
-        parked::size_bytes(session, self.table_id, start, end).await
-    }
-
     /// The next rows. Marks the table first if their values would lose precision.
     pub(super) async fn read_page(
         &mut self,

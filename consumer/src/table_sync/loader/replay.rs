@@ -19,6 +19,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::store::parked;
 
 use self::pass::{PassEnd, ReplayPass};
 use super::backlog::{BacklogTrend, PERIOD};
@@ -111,9 +112,8 @@ impl TableReplay {
         session.sql.batch_execute(USE_INDEXES).await?;
         let start = self.find_start(&session.sql).await?;
         let mut period = self.period.take().unwrap_or(BacklogPeriod::new(reached));
-        let arrived = self
-            .changes
-            .size_bytes(&session.sql, period.reached, reached);
+        let table_id = self.changes.table_id;
+        let arrived = parked::size_bytes(&session.sql, table_id, period.reached, reached);
         period.parked_bytes += arrived.await?;
         period.reached = period.reached.max(reached);
         if period.began.elapsed() >= PERIOD {
