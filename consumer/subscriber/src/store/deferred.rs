@@ -124,17 +124,17 @@ fn read_row(row: &Row) -> Result<DeferredRow, Failure> {
     })
 }
 
-/// The rows of `relation` that meet `condition`, in order. At most `limit`, which is SQL.
+/// Runs a query from [`select_sql`].
 async fn select(
     sql: &Sql,
-    (relation, condition, limit): (&str, &str, &str),
+    query: &str,
     parameters: &[(&(dyn ToSql + Sync), Type)],
 ) -> Result<Vec<DeferredRow>, Failure> {
-    let select = select_sql(relation, condition, limit);
-    let rows = sql.query_typed(&select, parameters).await?;
+    let rows = sql.query_typed(query, parameters).await?;
     rows.iter().map(read_row).collect()
 }
 
+/// A query: the rows of `relation` that meet `condition`, in order. At most `limit`, which is SQL.
 fn select_sql(relation: &str, condition: &str, limit: &str) -> String {
     format!(
         "SELECT to_jsonb(d)::text FROM (
@@ -291,18 +291,14 @@ pub async fn read_all(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failu
     if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
     }
-    select(
-        sql,
-        ("deferred_ddl", "true", "ALL"),
-        &[(&stream, Type::TEXT)],
-    )
-    .await
+    let query = select_sql("deferred_ddl", "true", "ALL");
+    select(sql, &query, &[(&stream, Type::TEXT)]).await
 }
 
 /// The statements that do not wait for an LSN, in order.
 pub async fn read_without_lsn(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failure> {
-    let query = ("deferred_ddl_writer", "after_lsn IS NULL", "ALL");
-    select(sql, query, &[(&stream, Type::TEXT)]).await
+    let query = select_sql("deferred_ddl_writer", "after_lsn IS NULL", "ALL");
+    select(sql, &query, &[(&stream, Type::TEXT)]).await
 }
 
 /// The next statements to run after the load of `table`. Without a table, they are the next of all
@@ -344,8 +340,8 @@ pub async fn find_due(
 
 /// The first failed statement whose id is above `id`.
 pub async fn find_failed(sql: &Sql, stream: &str, id: i32) -> Result<Option<DeferredRow>, Failure> {
-    let query = ("deferred_ddl_writer", "error IS NOT NULL AND id > $2", "1");
-    let rows = select(sql, query, &[(&stream, Type::TEXT), (&id, Type::INT4)]).await?;
+    let query = select_sql("deferred_ddl_writer", "error IS NOT NULL AND id > $2", "1");
+    let rows = select(sql, &query, &[(&stream, Type::TEXT), (&id, Type::INT4)]).await?;
     Ok(rows.into_iter().next())
 }
 

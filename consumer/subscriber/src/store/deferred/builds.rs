@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
-use super::{DeferredFacts, DeferredRow, FACT_COLUMNS, IS_BUILD, facts_sql, select};
+use super::{DeferredFacts, DeferredRow, FACT_COLUMNS, IS_BUILD, facts_sql, select, select_sql};
 use crate::database::locks::lock_requests;
 
 /// The first half of a build's lock ("walx"). The second is the id of its statement.
@@ -25,12 +25,8 @@ fn builders_sql(ids: &str) -> String {
 
 /// The stream's builds, in order.
 pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failure> {
-    select(
-        sql,
-        ("deferred_ddl", IS_BUILD, "ALL"),
-        &[(&stream, Type::TEXT)],
-    )
-    .await
+    let query = select_sql("deferred_ddl", IS_BUILD, "ALL");
+    select(sql, &query, &[(&stream, Type::TEXT)]).await
 }
 
 /// The subscriber's process for the id of each build that is running.
