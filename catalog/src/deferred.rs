@@ -127,10 +127,7 @@ impl DeferredStatement {
             uses: list_names(sql),
             checked_key: added_key().filter(|_| !sql.ends_with(" NOT VALID")),
             attaches_index: sql.starts_with("ALTER INDEX "),
-            is_table_key: false,
-            is_unique: false,
-            created_index: None,
-            build: None,
+            ..Self::default()
         }
     }
 }

@@ -36,6 +36,7 @@ enum NameChange {
 }
 
 /// The copies of one transaction. Tables are named as their rows are published.
+#[derive(Default)]
 pub(super) struct CopyLedger {
     commit_lsn: Lsn,
     /// The tables whose copy was in progress.
@@ -64,14 +65,9 @@ impl CopyLedger {
             .filter_map(|(table, id)| Some((table.clone(), (*id)?)));
         Ok(Self {
             automatic: automatic.collect(),
-            causes: BTreeMap::new(),
-            extents: None,
             unready: unready.into_keys().collect(),
             commit_lsn,
-            stale: BTreeMap::new(),
-            marks: Vec::new(),
-            names: Vec::new(),
-            writers: None,
+            ..Self::default()
         })
     }
 

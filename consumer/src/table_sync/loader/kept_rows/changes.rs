@@ -25,6 +25,7 @@ pub(super) struct RowVersion<'a> {
 }
 
 /// The changes below the snapshot, from the last TRUNCATE on.
+#[derive(Default)]
 pub(super) struct CopiedChanges {
     table_id: i32,
     snapshot: Lsn,
@@ -52,9 +53,7 @@ impl CopiedChanges {
         let mut changes = Self {
             table_id,
             snapshot,
-            definitions: HashMap::new(),
-            with_old_rows: HashSet::new(),
-            last_truncate: 0,
+            ..Self::default()
         };
         let mut cursor = ChangeCursor::default();
         while let Some(page) = changes.read_page(session, &mut cursor).await? {
