@@ -13,6 +13,7 @@ mod survey;
 mod version;
 mod watcher;
 
+pub(crate) use catalog::read_held_types;
 pub(crate) use output::OutgoingInventory;
 pub(crate) use selection::{TableSelection, selections};
 pub use survey::{take_inventory, take_inventory_or_stop};

@@ -51,7 +51,7 @@ impl CopyError {
     }
 
     pub(super) fn altered() -> Self {
-        Self::temporary("the table was altered, rewritten or repartitioned after the snapshot")
+        Self::temporary("the table, its partitions or its types changed after the snapshot")
     }
 
     /// The final error for the columns that hold text without a UTF-8 form.

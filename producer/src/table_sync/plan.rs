@@ -14,7 +14,7 @@ use walbraid_wire::Sql;
 use super::copy_error::CopyError;
 use super::masks::CopyMasker;
 use crate::config::Publisher;
-use crate::source::inventory::{TableSelection, selections};
+use crate::source::inventory::{TableSelection, read_held_types, selections};
 use crate::source::{connect, table_facts};
 
 /// The size functions would wait for an exclusive lock, so a locked table uses its statistics.
@@ -56,7 +56,7 @@ with recursive domains (oid, base, depth) as (
     select d.oid, t.typbasetype, d.depth + 1
       from domains d join pg_type t on t.oid = d.base where t.typtype = 'd'
 )
-select a.attrelid as oid, a.attnum, a.attname, a.atttypmod, a.attgenerated::text,
+select a.attrelid as oid, a.attnum, a.attname, a.atttypid, a.atttypmod, a.attgenerated::text,
        (select (select nspname from pg_namespace where oid = t.typnamespace) || '.' || t.typname
           from pg_type t where t.oid = coalesce(d.base, a.atttypid)) as type_name,
        (select typtype = 'e' from pg_type where oid = coalesce(d.base, a.atttypid)) as is_enum,
@@ -86,6 +86,8 @@ pub(super) struct TableReadPlan {
     pub attributes: Vec<i16>,
     /// The types in `definition` that are enums.
     pub(crate) enum_types: Vec<String>,
+    /// The OIDs of the enums and composite types whose values the columns can contain.
+    pub(crate) held_types: Vec<u32>,
     pub filter: Option<String>,
     pub is_partitioned: bool,
     pub(crate) has_generated: bool,
@@ -131,6 +133,7 @@ pub(super) async fn read(
     for row in sql.query(COLUMNS, &[&oids]).await? {
         columns.entry(row.try_get("oid")?).or_default().push(row);
     }
+    let holders = read_held_types(sql).await?;
     let mut plans = Vec::new();
     for &name in names {
         let found = selections
@@ -161,7 +164,9 @@ pub(super) async fn read(
             .filter(|row| !verdict.excludes_column(row.get("attname")))
             .collect();
         let readable = check_privileges(name, publisher, table, &columns);
+        let held = (columns.iter()).filter_map(|row| holders.get(&row.get("atttypid")));
         plans.push(readable.map(|()| TableReadPlan {
+            held_types: held.flatten().copied().collect(),
             outline: outlines.get(&selection.oid).cloned(),
             ..plan(name, table, &columns, filter)
         }));
@@ -284,6 +289,7 @@ fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>)
         facts: None,
         outline: None,
         masker: None,
+        held_types: Vec::new(),
         oid: table.get("oid"),
         definition: Table {
             schema: name.schema.clone(),

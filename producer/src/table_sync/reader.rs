@@ -217,8 +217,8 @@ impl CopyReader<'_> {
             tokio::task::yield_now().await;
         }
         self.buffer.shrink_to(2 * VALUE_BYTES_MAX);
-        if attempt.plan.is_partitioned {
-            // The lock does not block ATTACH PARTITION.
+        if attempt.plan.is_partitioned || !attempt.plan.held_types.is_empty() {
+            // The lock blocks neither ATTACH PARTITION nor ALTER TYPE.
             expect_unchanged(&self.session.simple_query(&check).await?)?;
         }
         result

@@ -46,8 +46,8 @@ pub(super) fn lock(plan: &TableReadPlan) -> String {
     }
 }
 
-/// Returns true if the table still has the snapshot's name, files, partitions and columns. These
-/// functions read the current catalog, as COPY does.
+/// Returns true if the table still has the snapshot's name, files, partitions and columns, and its
+/// types their labels and attributes. These functions read the current catalog, as COPY does.
 pub(super) fn is_unchanged(plan: &TableReadPlan) -> String {
     let oid = format!("'{}'::oid", plan.oid);
     let files = match plan.is_partitioned {
@@ -67,11 +67,28 @@ pub(super) fn is_unchanged(plan: &TableReadPlan) -> String {
     format!(
         "select to_regclass({})::oid = {oid} and {files} = '{}' and array[{}]::text[] = array(\
          select (pg_identify_object_as_address('pg_class'::regclass, {oid}, n)).object_names[3] \
-         from unnest('{{{}}}'::int4[]) n)",
+         from unnest('{{{}}}'::int4[]) n){}",
         quote::literal(&name(plan)),
         plan.files,
         names.join(", "),
         numbers.join(","),
+        write_type_check(plan),
+    )
+}
+
+/// `currtid2` returns another place if a transaction has updated the row since the snapshot.
+fn write_type_check(plan: &TableReadPlan) -> String {
+    if plan.held_types.is_empty() {
+        return String::new();
+    }
+    let types = Vec::from_iter(plan.held_types.iter().map(u32::to_string)).join(",");
+    format!(
+        " and not exists (with types as (select oid, typrelid from pg_type \
+         where oid = any ('{{{types}}}')) select from (\
+         select e.tableoid, e.ctid from pg_enum e join types t on t.oid = enumtypid union all \
+         select c.tableoid, c.ctid from pg_class c join types on typrelid = c.oid union all \
+         select a.tableoid, a.ctid from pg_attribute a join types on typrelid = attrelid \
+         offset 0) r where currtid2(tableoid::regclass::text, ctid) <> ctid)"
     )
 }
 

@@ -148,7 +148,15 @@ with recursive part (inner_type, outer_type) as materialized (
     select oid, oid from pg_type where typtype = 'e'
     union select reltype, reltype from pg_class where {is_composite}
     union select outer_type, enum from holder join part on inner_type = holder.oid)
-select oid, array_agg(enum order by enum) from holder group by 1";
+select oid, array_agg(enum order by enum) as held from holder group by 1";
+
+/// For each type, the enums and composite types whose values it can contain.
+pub(crate) async fn read_held_types(sql: &Sql) -> Result<HashMap<u32, Vec<u32>>, Error> {
+    let query = ENUM_HOLDERS.replace("{is_composite}", IS_COMPOSITE);
+    let rows = sql.query(&query, &[]).await?;
+    let holders = rows.iter().map(|row| (row.get("oid"), row.get("held")));
+    Ok(holders.collect())
+}
 
 impl CatalogSnapshot {
     /// Reads the snapshot. After an error the session must not be used again.
@@ -204,15 +212,10 @@ impl CatalogSnapshot {
             let label = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
             self.labels.push(label);
         }
-        let mut holders = HashMap::<u32, Vec<u32>>::new();
-        if !self.labels.is_empty() {
-            for row in sql
-                .query(&ENUM_HOLDERS.replace("{is_composite}", IS_COMPOSITE), &[])
-                .await?
-            {
-                holders.insert(row.try_get(0)?, row.try_get(1)?);
-            }
-        }
+        let holders = match self.labels.is_empty() {
+            true => HashMap::new(),
+            false => read_held_types(sql).await?,
+        };
         let query = COLUMNS.replace("{kind}", COLUMN_KIND);
         for row in sql.query(&query, &[]).await? {
             if let Some(table) = self.tables.get_mut(&row.try_get(0)?) {

@@ -152,9 +152,22 @@ mod long {
     async fn ddl_after_the_snapshot_or_a_kill_restarts_only_unfinished_tables() {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
-        let tables = ["rewritten", "replaced", "readded", "root", "untouched"];
+        let typed = ["relabeled", "shifted", "widened"];
+        let plain = ["rewritten", "replaced", "readded", "root", "untouched"];
+        let tables = [&plain[..], &typed].concat();
         for table in ["rewritten", "replaced", "readded", "leaf", "untouched"] {
             publisher.run(&padded(table, 400)).await;
+        }
+        publisher
+            .run(
+                "CREATE TYPE mood AS ENUM ('sad'); CREATE TYPE pair AS (a int, b int);
+                 CREATE TYPE single AS (a int)",
+            )
+            .await;
+        let columns = ["mood[] DEFAULT '{sad}'", "pair DEFAULT (1, 2)", "single"];
+        for (table, column) in typed.iter().zip(columns) {
+            let add = format!("ALTER TABLE {table} ADD w {column}");
+            publisher.run(&(padded(table, 400) + &add)).await;
         }
         publisher.run(SLOW).await;
         publisher
@@ -183,6 +196,8 @@ mod long {
                  ALTER TABLE replaced RENAME TO old; CREATE TABLE replaced AS TABLE old LIMIT 5;
                  ALTER TABLE readded DROP v, ADD v int;
                  ALTER TABLE root DETACH PARTITION leaf;
+                 ALTER TYPE mood RENAME VALUE 'sad' TO 'glad';
+                 ALTER TYPE pair DROP ATTRIBUTE a; ALTER TYPE single ADD ATTRIBUTE b int;
                  INSERT INTO untouched VALUES (0, 0)",
             )
             .await;
@@ -195,9 +210,10 @@ mod long {
                 .collect()
         };
         assert_eq!(
-            attempts_and_rows(&tables).await,
+            attempts_and_rows(&plain).await,
             [(2, 400), (2, 5), (2, 400), (2, 0), (1, 400)]
         );
+        assert_eq!(attempts_and_rows(&typed).await, [(2, 400); 3]);
 
         client.send("request", &["slow"]).await;
         client
