@@ -231,6 +231,10 @@ impl ServerFailure {
             None => "The transaction was not applied. Fix the cause.",
         });
         let hint = match self.may_be_schema_difference() {
+            // A conflict's own remedy is the likelier one.
+            true if self.sqlstate == "23505" && self.hint.is_some() => {
+                format!("{hint} {MIGRATED_FIRST}")
+            }
             true => format!("{MIGRATED_FIRST} {hint}"),
             false => hint.to_owned(),
         };

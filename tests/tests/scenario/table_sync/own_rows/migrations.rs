@@ -139,6 +139,23 @@ mod long {
     }
 
     #[tokio::test]
+    async fn the_first_remedy_for_a_reused_key_keeps_the_archived_row() {
+        let bed = Bed::new().await;
+        let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
+        let reuse = "DELETE FROM keyed WHERE id = 1; INSERT INTO keyed VALUES (1, 10)";
+        bed.publisher().await.run(reuse).await;
+        let message = pipeline.consumer().stops(27).await;
+        let first = "HINT:  `walbraid conflicts` shows the local row. To keep it";
+        assert_has(&message, &[first]);
+        let renumber = "UPDATE keyed SET id = -1 WHERE id = 1";
+        bed.subscriber().await.run(renumber).await;
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        assert_eq!(list_values(&bed, "n", "keyed").await, "1 2 3 4 10");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_kept_partition_follows_a_dropped_default_and_a_new_type() {
         let bed = Bed::new().await;
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TASKS).await;

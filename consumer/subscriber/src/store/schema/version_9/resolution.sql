@@ -48,7 +48,11 @@ BEGIN
         'duplicate key value violates unique constraint "' || index_name || '"', entry.note);
     remedy := format('`walbraid conflicts` shows the row. Fix it on the subscriber or set '
         'conflicts.%s, and restart the consumer.', kind);
-    IF entry.resolution = 'last_update_wins' AND index_name IS NOT NULL THEN
+    IF entry.resolution = 'error' AND index_name IS NOT NULL THEN
+        remedy := format('`walbraid conflicts` shows the local row. To keep it, as in an archive, '
+            'move it to an unreplicated table or change its unique value. If it may be lost, '
+            'delete it or set conflicts.%s. Then restart the consumer.', kind);
+    ELSIF entry.resolution = 'last_update_wins' AND index_name IS NOT NULL THEN
         remedy := '`walbraid conflicts` shows both rows. Change or delete one of them on the node '
             'that wrote it, and skip the transaction that replicates that row.';
     END IF;
