@@ -82,7 +82,8 @@ users (id) AS (
 users_and_groups (id) AS (
     TABLE users UNION SELECT roleid FROM memberships JOIN users_and_groups ON id = member),
 versions (version) AS (
-    SELECT version FROM relation_parts WHERE relation IN (SELECT oid FROM relations)
+    -- With stale statistics, a join would scan some catalogs once for each relation.
+    SELECT version FROM relation_parts WHERE (relation IN (SELECT oid FROM relations)) IS TRUE
     UNION ALL SELECT version FROM schema_parts WHERE namespace IN (SELECT oid FROM schemas)
     UNION ALL SELECT xmin FROM schemas WHERE is_in_scope
     UNION ALL SELECT xmin FROM memberships WHERE member IN (TABLE users_and_groups)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use walbraid_catalog::{
@@ -35,6 +36,13 @@ pub(super) const PARTITION_FACTS: &[&str] = &["partition of", "partition bound"]
 
 /// A step, and the subscriber's error.
 type StepFailure<'s> = (&'s MigrationStep, tokio_postgres::Error);
+
+/// The new owner of an object in a schema.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct OwnerAssignment<'a> {
+    schema: &'a str,
+    owner: &'a str,
+}
 
 /// Which of the copies that steps call for are requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,42 +160,71 @@ impl StepExecutor<'_> {
         batch: &[&'s MigrationStep],
     ) -> Result<Vec<TableName>, StepFailure<'s>> {
         let (subscriber, mut emptied) = (&self.servers.subscriber, Vec::new());
+        let (mut queued, mut permitted) = (Vec::new(), BTreeSet::new());
         for &step in batch {
             let failed = |error| (step, error);
-            if self.create_as_owner(step).await.map_err(failed)?
-                || self.assign_without_create(step).await.map_err(failed)?
-            {
-                continue;
-            }
             let partitions = self.list_resized_partitions(step);
             let fallbacks = [
                 self.restart_sequence(step).await,
                 self.on_empty_table(step),
                 self.empty_tables(&partitions, &step.sql),
             ];
-            let mut result = if fallbacks.iter().all(Option::is_none) {
-                subscriber.batch_execute(&step.sql).await
-            } else {
-                let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
-                subscriber.batch_execute(&guarded).await
-            };
+            if step.object.kind == ObjectKind::Schema {
+                permitted.clear();
+            }
+            if let Some(sql) = self.write_as_owner(step) {
+                self.run_queued(&mut queued).await?;
+                if self.try_as_owner(&sql).await.map_err(failed)? {
+                    continue;
+                }
+            }
+            let assignment = self.find_assignment(step);
+            if let Some(assignment) = assignment.filter(|one| !permitted.contains(one)) {
+                self.run_queued(&mut queued).await?;
+                let assigned = self.assign_without_create(step, assignment).await;
+                if assigned.map_err(failed)? {
+                    continue;
+                }
+                permitted.insert(assignment);
+            }
+            if fallbacks.iter().all(Option::is_none) {
+                queued.push(step);
+                continue;
+            }
+            self.run_queued(&mut queued).await?;
+            let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
+            let mut result = subscriber.batch_execute(&guarded).await;
             for fallback in fallbacks.iter().flatten() {
                 if result.as_ref().is_err_and(is_value_error) {
                     result = subscriber.batch_execute(fallback).await;
                     emptied.extend(partitions.iter().flat_map(|table| self.replicated(table)));
                 }
             }
-            result.map_err(|error| (step, error))?;
+            result.map_err(failed)?;
         }
+        self.run_queued(&mut queued).await?;
         Ok(emptied)
     }
 
-    /// Creates an extension as its owner, if that role may. Returns whether it did.
-    async fn create_as_owner(&self, step: &MigrationStep) -> Result<bool, tokio_postgres::Error> {
+    /// Runs steps in one round trip. Those after a failure find the transaction aborted.
+    async fn run_queued<'s>(
+        &self,
+        queued: &mut Vec<&'s MigrationStep>,
+    ) -> Result<(), StepFailure<'s>> {
+        let subscriber = &self.servers.subscriber;
+        let results = join_all(queued.iter().map(|one| subscriber.batch_execute(&one.sql))).await;
+        let mut outcomes = queued.drain(..).zip(results);
+        outcomes.try_for_each(|(step, result)| result.map_err(|error| (step, error)))
+    }
+
+    /// The SQL that creates the step's extension as its owner.
+    fn write_as_owner(&self, step: &MigrationStep) -> Option<String> {
         let created = (self.source.get(&step.object)).filter(|_| step.action == StepAction::Create);
-        let Some(sql) = created.and_then(|one| one.create_as_owner_sql(&step.sql)) else {
-            return Ok(false);
-        };
+        created?.create_as_owner_sql(&step.sql)
+    }
+
+    /// Returns false if the owner may not run `sql`.
+    async fn try_as_owner(&self, sql: &str) -> Result<bool, tokio_postgres::Error> {
         let subscriber = &self.servers.subscriber;
         let as_owner = format!("SAVEPOINT as_owner; {sql}");
         if subscriber.batch_execute(&as_owner).await.is_ok() {
@@ -197,23 +234,27 @@ impl StepExecutor<'_> {
         Ok(false)
     }
 
+    fn find_assignment(&self, step: &MigrationStep) -> Option<OwnerAssignment<'_>> {
+        let is_assignment = alters(step, &["owner"]) && step.object.kind != ObjectKind::Schema;
+        let object = self.source.get(&step.object).filter(|_| is_assignment)?;
+        Some(OwnerAssignment {
+            schema: &object.schema,
+            owner: object.fact("owner")?,
+        })
+    }
+
     /// A new owner needs CREATE on the schema, unless a superuser assigns it. If it lacks that, it
     /// gets the privilege within the transaction only. Returns whether the step was run so.
     async fn assign_without_create(
         &self,
         step: &MigrationStep,
+        OwnerAssignment { schema, owner }: OwnerAssignment<'_>,
     ) -> Result<bool, tokio_postgres::Error> {
-        let is_assignment = alters(step, &["owner"]) && step.object.kind != ObjectKind::Schema;
-        let object = self.source.get(&step.object).filter(|_| is_assignment);
-        let Some((schema, owner)) = object.and_then(|one| Some((&one.schema, one.fact("owner")?)))
-        else {
-            return Ok(false);
-        };
         let subscriber = &self.servers.subscriber;
         let rows = subscriber
             .query_typed(
                 LACKING_CREATE,
-                &[(schema, Type::TEXT), (&owner, Type::TEXT)],
+                &[(&schema, Type::TEXT), (&owner, Type::TEXT)],
             )
             .await?;
         let Some(row) = rows.first() else {

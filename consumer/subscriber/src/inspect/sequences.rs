@@ -9,6 +9,7 @@
 //! sequence is the root's, and a partition that was a table before may not know it.
 
 use crate::config::ReplicationSettings;
+use futures_util::future::try_join_all;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error};
@@ -21,6 +22,9 @@ use crate::sequences::catalog::{fed_columns, query_columns, read_column_definiti
 
 /// How long the largest number of a column is looked for: an index gives it at once.
 const LOOK: &str = "SET statement_timeout = '1s'";
+
+/// The columns whose queries share a round trip.
+const PIPELINED_MAX: usize = 64;
 
 /// Columns that take their numbers from a sequence: their own, or one that a default names. Where a
 /// root and its partitions share one, the root.
@@ -122,9 +126,11 @@ async fn examine(
             (column.start, column.limit) = (next, limit);
         }
         if sequences.is_none_or(|wanted| wanted.contains(&column.oid)) {
-            column.measure(subscriber).await?;
             columns.push(column);
         }
+    }
+    for group in columns.chunks_mut(PIPELINED_MAX) {
+        try_join_all(group.iter_mut().map(|column| column.measure(subscriber))).await?;
     }
     subscriber
         .batch_execute("SET statement_timeout = 0")
@@ -167,7 +173,7 @@ impl SequenceColumn {
             last_within(limit),
             last_within(bound)
         );
-        (self.lags, self.bound) = match subscriber.query_one(&sql, &[]).await {
+        (self.lags, self.bound) = match subscriber.query_typed_one(&sql, &[]).await {
             Ok(row) => (Some(row.get(0)), if row.get(1) { limit } else { bound }),
             Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => (Some(true), bound),
             // The table's own check reports this.

@@ -8,6 +8,7 @@ use walbraid_apply::mapping::Target;
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::error::finding::{CheckId, Finding};
+use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
 use super::published::{Published, TABLES, query_each};
@@ -15,8 +16,8 @@ use super::{access, definition, indexes};
 use crate::database::catalog::{self, Session, TruncateScope};
 use crate::database::target;
 
-/// Tables whose catalog queries are pipelined, to save round trips to a distant server.
-const PIPELINED_MAX: usize = 64;
+/// The tables that share their catalog queries.
+const GROUP_TABLES_MAX: usize = 64;
 
 /// Checks the definitions, privileges and indexes of `tables`. Closes the session.
 pub async fn check(
@@ -108,17 +109,13 @@ async fn open(subscriber: Sql) -> Result<Session, Failure> {
 async fn map_all(
     session: &Session,
     replication: &ReplicationSettings,
-    mut tables: &[&Published],
+    tables: &[&Published],
 ) -> Result<Vec<Target>, Failure> {
     let mut targets = Vec::with_capacity(tables.len());
-    while !tables.is_empty() {
-        // Start small, so that the first table prepares the statements for all others.
-        let count = targets.len().clamp(1, PIPELINED_MAX).min(tables.len());
-        let (batch, rest) = tables.split_at(count);
+    for batch in tables.chunks(GROUP_TABLES_MAX) {
         let relations = batch.iter().zip(read_relations(session, batch).await?);
         let mapped = relations.map(|(one, relation)| map(session, replication, one, relation));
         targets.extend(try_join_all(mapped).await?);
-        tables = rest;
     }
     Ok(targets)
 }
@@ -128,10 +125,10 @@ async fn read_relations(
     session: &Session,
     tables: &[&Published],
 ) -> Result<Vec<Option<Arc<Relation>>>, Failure> {
-    let tables = tables.iter().map(|one| &one.table);
-    let reads = tables.map(|table| catalog::read_for_rows(session, &table.schema, &table.name));
-    let relations = try_join_all(reads).await?.into_iter();
-    let mut relations = Vec::from_iter(relations.map(|one| one.map(Arc::new)));
+    let name = |one: &&Published| TableName::new(&*one.table.schema, &*one.table.name);
+    let names = Vec::from_iter(tables.iter().map(name));
+    let relations = Box::pin(catalog::read_all_for_rows(session, &names)).await?;
+    let mut relations = Vec::from_iter(relations.into_iter().map(|one| one.map(Arc::new)));
     let found = Vec::from_iter(relations.iter().flatten().cloned());
     let scopes = TruncateScope::read_all(session, &found, false).await?;
     drop(found);
