@@ -15,6 +15,7 @@ mod beside;
 mod bulk;
 mod canary;
 mod clone;
+mod commands;
 mod conflicts;
 mod cutover;
 mod database;
@@ -71,6 +72,10 @@ async fn main() -> ExitCode {
             bulk::run(part, number(2).unwrap_or(1), streamed).await
         }
         Some("clone") => clone::run(number(1).unwrap_or(200_000)).await,
+        Some("commands") => {
+            let tables = number(1).unwrap_or(2_000).max(1);
+            Box::pin(commands::run(tables, number(2).unwrap_or(2_000))).await
+        }
         Some("conflicts") => conflicts::run(number(1).unwrap_or(3)).await,
         Some("ddl") => {
             ddl::run(

@@ -109,8 +109,8 @@ pub(crate) async fn run(part: &str, percent: u32) -> Option<bool> {
     Some(missed == 0)
 }
 
-/// Takes one stream from `init` to `cutover`. An idle stream has absolute limits, so only the
-/// larger size needs to wait for those.
+/// Takes one stream from `init` to `cutover --check`. An idle stream has absolute limits, so
+/// only the larger size needs to wait for those.
 async fn measure_size(size: SchemaSize, measures_idle: bool) -> FigureSet {
     let mut figures = FigureSet::default();
     let mut deployment = ScaleDeployment::create(&size.list_creation_transactions()).await;
@@ -149,8 +149,9 @@ async fn measure_size(size: SchemaSize, measures_idle: bool) -> FigureSet {
     if measures_idle {
         idle::measure_servers(&deployment, &mut figures).await;
     }
-    let cutover = deployment.run_command(&["cutover", "--timeout", "1800"]);
-    figures.add_cpu("cutover", LINEAR, &deployment.measure(cutover).await);
+    // A real cutover would end the stream.
+    let rehearsal = deployment.run_command(&["cutover", "--check", "--timeout", "1800"]);
+    figures.add_cpu("a rehearsal", LINEAR, &deployment.measure(rehearsal).await);
 
     for (name, megabytes) in deployment.stop_processes().await {
         figures.add(&format!("{name}, peak MB"), PROCESS_MEGABYTES, megabytes);

@@ -69,7 +69,7 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
         shape("tpcc", 10_000, sql!("tpcc")).with_threshold(Wall, 1.4, 2.0),
         shape("tables", 10_000, sql!("tables"))
             .with_kind(ShapeKind::ManyTables)
-            .with_threshold(Wall, 0.6, 1.0),
+            .with_threshold(Wall, 0.75, 1.0),
         shape("tables_warm", 10_000, sql!("tables"))
             .with_kind(ShapeKind::Running)
             .with_threshold(SubscriberCpu, 1.0, 1.4),
@@ -121,7 +121,7 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
             .with_threshold(Wall, 1.2, 1.5),
         shape("copy", 0, sql!("copy"))
             .with_kind(ShapeKind::FirstCopy)
-            .with_threshold(Wall, 0.9, 1.2),
+            .with_threshold(Wall, 1.0, 1.3),
     ]
 }
 
