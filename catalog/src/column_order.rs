@@ -23,14 +23,6 @@ fn list_columns(schema: &CatalogSchema) -> BTreeMap<&ObjectId, Vec<&CatalogObjec
     tables
 }
 
-/// The columns among an entry of [`CatalogSchema::parts`], in order.
-pub(crate) fn select_columns<'a>(parts: Option<&Vec<&'a CatalogObject>>) -> Vec<&'a CatalogObject> {
-    let parts = parts.into_iter().flatten().copied();
-    let mut columns = Vec::from_iter(parts.filter(|one| one.kind() == ObjectKind::Column));
-    columns.sort_by_key(|column| column.position());
-    columns
-}
-
 impl CatalogSchema {
     /// The tables whose common columns are in another order in `target`.
     pub fn list_reordered_tables(&self, target: &Self) -> Vec<ObjectId> {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::column_order::select_columns;
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
+use crate::object::{
+    CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant, select_columns,
+};
 
 /// A value is shortened to this many characters in a message.
 const SHOWN_CHARS_MAX: usize = 120;

@@ -354,6 +354,14 @@ impl CatalogSchema {
     }
 }
 
+/// The columns among an entry of [`CatalogSchema::parts`], in order.
+pub(crate) fn select_columns<'a>(parts: Option<&Vec<&'a CatalogObject>>) -> Vec<&'a CatalogObject> {
+    let parts = parts.into_iter().flatten().copied();
+    let mut columns = Vec::from_iter(parts.filter(|one| one.kind() == ObjectKind::Column));
+    columns.sort_by_key(|column| column.position());
+    columns
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,9 +8,8 @@ use walbraid_schemas::{Stop, StopKind};
 use super::admission::is_code;
 use super::overlay::SchemaOverlay;
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, unquote_table};
-use crate::column_order::select_columns;
 use crate::deferred::DeferredStatement;
-use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectKind, select_columns};
 use crate::plan::{MigrationPlan, MigrationStep, StepAction, StepTiming, statements};
 
 impl CommandPlanner<'_> {

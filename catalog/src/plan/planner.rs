@@ -12,8 +12,7 @@ use super::existing_rows::{fill_column, only_widens};
 use super::selection::ObjectSelection;
 use super::statements::{self, FactRemedy};
 use super::{CopyNeed, MigrationPlan, MigrationStep, StepTiming, grants, properties};
-use crate::column_order::select_columns;
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, select_columns};
 
 /// Steps run in this order, and within a phase in the order of their dependencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
