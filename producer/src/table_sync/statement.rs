@@ -77,18 +77,19 @@ pub(super) fn is_unchanged(plan: &TableReadPlan) -> String {
 }
 
 /// `currtid2` returns another place if a transaction has updated the row since the snapshot.
+/// `has_column_privilege` returns NULL unless an attribute has been added.
 fn write_type_check(plan: &TableReadPlan) -> String {
     if plan.held_types.is_empty() {
         return String::new();
     }
     let types = Vec::from_iter(plan.held_types.iter().map(u32::to_string)).join(",");
     format!(
-        " and not exists (with types as (select oid, typrelid from pg_type \
-         where oid = any ('{{{types}}}')) select from (\
-         select e.tableoid, e.ctid from pg_enum e join types t on t.oid = enumtypid union all \
-         select c.tableoid, c.ctid from pg_class c join types on typrelid = c.oid union all \
-         select a.tableoid, a.ctid from pg_attribute a join types on typrelid = attrelid \
-         offset 0) r where currtid2(tableoid::regclass::text, ctid) <> ctid)"
+        " and not exists (with composite as (select oid, relnatts from pg_class where oid = any \
+         (array(select typrelid from pg_type where oid in ({types})))) select from (\
+         select tableoid, ctid from pg_enum where enumtypid in ({types}) union all \
+         select a.tableoid, a.ctid from pg_attribute a join composite on oid = attrelid offset 0\
+         ) r where currtid2(tableoid::regclass::text, ctid) <> ctid union all select from \
+         composite where has_column_privilege(oid, relnatts + 1::int2, 'select') is not null)"
     )
 }
 

@@ -29,7 +29,9 @@ const TABLES: &str = r#"
     INSERT INTO by_leaf VALUES (7);
     CREATE TABLE huge AS SELECT repeat('x', 2500000);
     CREATE TABLE secret AS SELECT 1;
-    CREATE PUBLICATION a FOR TABLE "a.""b'\", empty, columnless, parent, by_leaf, huge;
+    CREATE TYPE mood AS ENUM ('sad');
+    CREATE TABLE typed AS SELECT 'sad'::mood, secret FROM secret;
+    CREATE PUBLICATION a FOR TABLE "a.""b'\", empty, columnless, parent, by_leaf, huge, typed;
     CREATE PUBLICATION b FOR TABLE root WITH (publish_via_partition_root)"#;
 
 const FROM_15: &str = "
@@ -65,6 +67,7 @@ async fn copy_every_kind_of_table(bed: &Bed) {
         ("root", vec!["1\ta", "2\tb"]),
         ("own_name", vec!["7"]),
         ("huge", vec![&huge]),
+        ("typed", vec!["sad\t(1)"]),
     ];
     publisher.run(TABLES).await;
     if version >= 150_000 {
@@ -161,7 +164,8 @@ mod long {
         publisher
             .run(
                 "CREATE TYPE mood AS ENUM ('sad'); CREATE TYPE pair AS (a int, b int);
-                 CREATE TYPE single AS (a int)",
+                 CREATE TYPE single AS (a int);
+                 CREATE TABLE queue (id int); ALTER TABLE untouched ADD job queue",
             )
             .await;
         let columns = ["mood[] DEFAULT '{sad}'", "pair DEFAULT (1, 2)", "single"];
@@ -198,7 +202,7 @@ mod long {
                  ALTER TABLE root DETACH PARTITION leaf;
                  ALTER TYPE mood RENAME VALUE 'sad' TO 'glad';
                  ALTER TYPE pair DROP ATTRIBUTE a; ALTER TYPE single ADD ATTRIBUTE b int;
-                 INSERT INTO untouched VALUES (0, 0)",
+                 TRUNCATE queue; INSERT INTO untouched VALUES (0, 0)",
             )
             .await;
         client.send("release", &["slow"]).await;
