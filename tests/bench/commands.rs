@@ -28,7 +28,7 @@ const COMMANDS: [&str; 13] = [
     "conflicts",
     "explain",
     "tail",
-    "resync public.t0",
+    "resync public.t0 --yes",
     "wait",
     "cutover --check",
 ];
