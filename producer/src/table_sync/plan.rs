@@ -74,6 +74,9 @@ select a.attrelid as oid, a.attnum, a.attname, a.atttypid, a.atttypmod, a.attgen
  where a.attrelid = any ($1) and a.attnum > 0 and not a.attisdropped
  order by a.attrelid, a.attnum";
 
+/// No built-in type holds an enum or a composite type of the application.
+const FIRST_USER_OID: u32 = 16_384;
+
 const FILTER: &str = "
 select string_agg('(' || pg_get_expr(prqual, prrelid) || ')', ' or ')
   from pg_publication_rel where prrelid = $1 and prpubid = any ($2)";
@@ -133,7 +136,11 @@ pub(super) async fn read(
     for row in sql.query(COLUMNS, &[&oids]).await? {
         columns.entry(row.try_get("oid")?).or_default().push(row);
     }
-    let holders = read_held_types(sql).await?;
+    let has_user_type = |row: &Row| row.get::<_, u32>("atttypid") >= FIRST_USER_OID;
+    let holders = match columns.values().flatten().any(has_user_type) {
+        true => read_held_types(sql).await?,
+        false => HashMap::new(),
+    };
     let mut plans = Vec::new();
     for &name in names {
         let found = selections
