@@ -49,7 +49,7 @@ pub(super) async fn keep_archived_tables(
             continue;
         }
         let root = find_root(session, table).await?;
-        if !copies.is_archive(session, context, &root).await? {
+        if !copies.is_archive(session, &root).await? {
             continue;
         }
         if dropped.contains(&root) {
@@ -83,7 +83,7 @@ impl ChangeApplier<'_> {
     /// Whether the table is an archive or a partition of one.
     pub(super) async fn has_archived_rows(&mut self, table: &TableName) -> Result<bool, Failure> {
         let root = find_root(self.session, table).await?;
-        (self.copies.is_archive(self.session, self.context, &root)).await
+        self.copies.is_archive(self.session, &root).await
     }
 
     /// Drops a column's default in the partitions that only the subscriber has, where it would
@@ -130,7 +130,7 @@ impl ChangeApplier<'_> {
             return Ok(());
         }
         let root = find_root(session, target).await?;
-        if !self.copies.is_archive(session, self.context, &root).await? {
+        if !self.copies.is_archive(session, &root).await? {
             return Ok(());
         }
         let rewritten = self

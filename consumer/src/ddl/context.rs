@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use walbraid_catalog::SubscriberRules;
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::config::{ConsumerConfig, application_name};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
-use walbraid_subscriber::database::origin::create_sql;
-use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
+use walbraid_subscriber::database::origin;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_subscriber::metrics::ddl::DdlMetrics;
@@ -19,7 +17,6 @@ use walbraid_subscriber::store::table_sync::filled;
 use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;
 use crate::table_sync::gate::lock_requests;
-use crate::table_sync::loader::take_origin_sql;
 
 /// The roles that the apply role inherits from and can become, if the database has a capture.
 const ACTING_ROLES: &str = "
@@ -40,13 +37,6 @@ pub(crate) struct DdlContext {
     pub(crate) lane_metrics: LaneMetrics,
 }
 
-impl DdlContext {
-    /// Whether the table matches `exclude_tables`.
-    pub(super) fn excludes(&self, table: &TableName) -> bool {
-        self.config.replication.excludes(&table.schema, &table.name)
-    }
-}
-
 /// A session that may write to the lanes of one epoch.
 pub(crate) struct DdlSession {
     pub(crate) sql: Session,
@@ -64,35 +54,29 @@ impl DdlSession {
         let subscriber = &context.config.subscriber;
         let name = application_name(&context.config.stream, context.lane, SESSION_PURPOSE);
         let lock_timeout = subscriber.lock_timeout_ms.to_string();
-        let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
-        settings.extend([
-            ("application_name", name.as_str()),
-            ("statement_timeout", "0"),
+        let settings = [
             ("lock_timeout", lock_timeout.as_str()),
-            ("standard_conforming_strings", "on"),
             ("check_function_bodies", "off"),
             ("client_min_messages", "error"),
-        ]);
+        ];
         let open = async {
-            let sql = side_session::open_with(&subscriber.worker(), &settings).await?;
-            let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
+            let sql = side_session::open_writer(&subscriber.worker(), &name, &settings).await?;
             let session = Session::new(sql).await?;
             fence(&session, lanes).await?;
             if let Some(origin) = &context.origin {
-                session.batch_execute(&create_sql(origin)).await?;
-                session.batch_execute(&take_origin_sql(origin)).await?;
+                session.batch_execute(&origin::create_sql(origin)).await?;
+                session.batch_execute(&origin::take_sql(origin)).await?;
             }
-            let mut rules = SubscriberRules {
+            let replication = &context.config.replication;
+            let role = session.query_one("SELECT current_user::text", &[]).await?;
+            let rules = SubscriberRules {
                 major: session.server_version().major,
+                role: role.try_get("current_user")?,
+                trusted_roles: replication.trusted_roles.clone(),
+                replicates_grants: replication.replicates_grants,
+                is_two_way: replication.may_be_two_way(),
                 ..SubscriberRules::default()
             };
-            let role = session.query_one("SELECT current_user::text", &[]).await?;
-            rules.role = role.try_get(0)?;
-            rules
-                .trusted_roles
-                .clone_from(&context.config.replication.trusted_roles);
-            rules.replicates_grants = context.config.replication.replicates_grants;
-            rules.is_two_way = context.config.replication.may_be_two_way();
             Ok(Self {
                 worker: RowWorker::new(&session, context, &rules.role, conflicts)?,
                 sql: session,

@@ -107,16 +107,14 @@ pub(super) fn read_table_name(row: &Row) -> Result<TableName, Failure> {
     Ok(TableName::new(schema, name))
 }
 
-/// The table's OID, and whether it is partitioned.
+/// The table's OID, if it exists.
 pub(super) async fn find_table(
     session: &Session,
-    table: &TableName,
-) -> Result<Option<(u32, bool)>, Failure> {
-    let select = "SELECT oid, relkind = 'p' FROM pg_class
-                  WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
-    let rows = session.query(select, &[&quote_table(table)]).await?;
-    let found = |row: &Row| Ok((row.try_get(0)?, row.try_get(1)?));
-    rows.first().map(found).transpose()
+    name: &TableName,
+) -> Result<Option<u32>, Failure> {
+    let select = "SELECT oid FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
+    let row = session.query(select, &[&quote_table(name)]).await?.pop();
+    Ok(row.map(|row| row.try_get("oid")).transpose()?)
 }
 
 /// Whether `table` is a partition of `root`.

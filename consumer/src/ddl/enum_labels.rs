@@ -112,9 +112,9 @@ impl ChangeApplier<'_> {
             return Ok(());
         }
         for row in session.query(USERS, &[&enums]).await? {
-            let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-            let columns: Vec<String> = row.try_get(2)?;
-            let is_it = |one: &&ChangeSubject| one.schema == schema && one.name == name;
+            let table = read_table_name(&row)?;
+            let columns: Vec<String> = row.try_get("columns")?;
+            let is_it = |one: &&ChangeSubject| one.table_name() == table;
             for subject in Vec::from_iter(subjects.iter().filter(is_it)) {
                 let is_affected = list_new_columns(subject)
                     .any(|added| added.columns.iter().any(|one| columns.contains(one)));
@@ -135,7 +135,7 @@ impl ChangeApplier<'_> {
         let published = BTreeSet::from_iter(published.unwrap_or_default());
         for row in session.query(USERS, &[&enums]).await? {
             let table = read_table_name(&row)?;
-            if published.contains(&table) && !context.excludes(&table) {
+            if published.contains(&table) && !context.config.excludes(&table) {
                 self.copy_values(&table, REUSED).await?;
                 let columns = ChangedColumns {
                     cast: row.try_get("columns")?,

@@ -22,9 +22,8 @@ use walbraid_catalog::IndexBuild;
 use walbraid_reader::error::{Cause, Failure, Retry, in_time};
 use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::database::origin::create_sql;
+use walbraid_subscriber::database::origin;
 use walbraid_subscriber::database::savepoint::{attempt, read_refusal};
-use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::metrics::ddl::IndexBuildMetrics;
@@ -35,7 +34,6 @@ use super::describe::quote_table;
 use super::index_builds::report_failure;
 use super::other_streams::claim_index;
 use crate::table_sync::index_builds::{self, PendingIndex, read_pending_indexes};
-use crate::table_sync::loader::take_origin_sql;
 
 /// How often the pending indexes are read, and so about the longest that a build blocks the stream.
 const POLL: Duration = Duration::from_millis(200);
@@ -285,19 +283,12 @@ impl IndexBuilder {
 
     /// Opens the session that runs the statement; `None` if another one has taken it.
     async fn open_session(&self, pending: &PendingIndex) -> Result<Option<Session>, Failure> {
-        let name = self.name_session("index");
-        let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
-        settings.retain(|(setting, _)| *setting != "idle_session_timeout");
-        settings.extend([
-            ("application_name", name.as_str()),
-            ("statement_timeout", "0"),
-            ("lock_timeout", "0"),
+        let (options, name) = (self.config.subscriber.worker(), self.name_session("index"));
+        let settings = [
             ("idle_session_timeout", "15s"),
-            ("standard_conforming_strings", "on"),
             ("client_min_messages", "error"),
-        ]);
-        let sql = side_session::open_with(&self.config.subscriber.worker(), &settings).await?;
-        let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
+        ];
+        let sql = side_session::open_writer(&options, &name, &settings).await?;
         if !index_builds::claim(&sql, pending.id).await?
             || !claim_index(&sql, &pending.build.index).await?
         {
@@ -307,8 +298,8 @@ impl IndexBuilder {
         let Some(origin) = &self.origin else {
             return Ok(Some(sql));
         };
-        sql.batch_execute(&create_sql(origin)).await?;
-        let setup = take_origin_sql(origin);
+        sql.batch_execute(&origin::create_sql(origin)).await?;
+        let setup = origin::take_sql(origin);
         match sql.batch_execute(&setup).await.map_err(Failure::from) {
             Err(failure) if failure.is_for_want_of_origins() => tracing::warn!(
                 event = "index_build_without_origin",

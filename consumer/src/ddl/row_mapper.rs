@@ -123,7 +123,7 @@ impl RowMapper {
                     &context.config.replication,
                     context.config.apply.truncate_cascade,
                 );
-                let writers = copies.read_writers(session, context).await?;
+                let writers = copies.read_writers(session).await?;
                 (writers.guard_truncate(session, replication, (table, mapped), cascades)).await?;
             }
         }
@@ -148,18 +148,13 @@ impl RowMapper {
         if replication.excludes(&name.schema, &name.name) {
             return Ok(Ok(Arc::new(Mapped::excluded(table))));
         }
-        if let Some(id) = copies.find_automatic(&name) {
+        let mut id = copies.find_automatic(&name);
+        if id.is_none() && copies.is_unready(&name) {
+            id = (read_parked(session, &config.stream, replication).await?).id(table);
+        }
+        if let Some(id) = id {
             self.parked.insert(name);
             return Ok(Ok(Arc::new(map_parked(session, id, table).await?)));
-        }
-        if copies.is_unready(&name) {
-            let parked = read_parked(session, &config.stream, replication).await?;
-            if parked.id(table).is_some()
-                && let Some(mapped) = parked.map(session, table).await?
-            {
-                self.parked.insert(name);
-                return Ok(Ok(Arc::new(mapped)));
-            }
         }
         let map = &replication.schema_map;
         if batch.creates_tables

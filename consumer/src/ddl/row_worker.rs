@@ -17,7 +17,6 @@ use walbraid_apply::protocol::action::AttemptOverlap;
 use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::schedule::retry_rule::{Cause as RetryCause, Verdict};
-use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_apply::transaction::unit::{Ending, Extension, Piece, Transaction, Unit, UnitId};
 use walbraid_apply::worker::Order;
 use walbraid_reader::error::{Cause, Failure, cause_of};
@@ -28,7 +27,6 @@ use walbraid_wire::{Sql, SqlState};
 
 use super::context::DdlContext;
 use crate::worker::driver::{WorkerConfig, WorkerDriver, WorkerRole};
-use crate::worker::loss::SessionErrorSlot;
 
 /// A session is closed after a failure, so its worker needs no second run or unit number.
 const RUN: u64 = 0;
@@ -72,27 +70,14 @@ impl RowWorker {
         role: &str,
         conflicts: &ConflictInbox,
     ) -> Result<Self, Failure> {
-        let (stream, apply) = (&context.config.stream, &context.config.apply);
-        let config = WorkerConfig {
-            id: WorkerId(0),
-            stream: stream.clone(),
-            ledger: None,
-            lane_id: 0,
-            role: WorkerRole::SchemaChanges,
-            on_missing: apply.on_missing,
-            truncate_cascade: apply.truncate_cascade,
-            answer_limit: context.config.subscriber.answer_limit(),
-            metrics: context.lane_metrics.clone(),
-            conflicts: conflicts.clone(),
-            loss: SessionErrorSlot::default(),
-            peers: Arc::default(),
-        };
+        let (config, metrics) = (&context.config, &context.lane_metrics);
+        let config = WorkerConfig::alone(WorkerRole::SchemaChanges, config, metrics, conflicts);
         let mut session = WriterSession::share(sql, role, context.origin.as_deref())?;
         session.prepare_control();
         let (_, closed_inbox) = mpsc::unbounded_channel();
         let (reports, events) = mpsc::unbounded_channel();
         Ok(Self {
-            stream: stream.clone(),
+            stream: config.stream.clone(),
             driver: WorkerDriver::new(config, session, closed_inbox, reports),
             events,
         })

@@ -137,7 +137,9 @@ impl ChangeApplier<'_> {
         let tables = marks::published_tables(self.session, stream).await?;
         for table in BTreeSet::from_iter(tables.unwrap_or_default()) {
             // The last inventory can still list a table that has just been dropped.
-            if !self.context.excludes(&table) && find_table(self.session, &table).await?.is_some() {
+            if !self.context.config.excludes(&table)
+                && find_table(self.session, &table).await?.is_some()
+            {
                 let reason = format!("it may have missed a schema change, because {cause}");
                 self.copies
                     .mark(Mark::with_cause(table, MarkCause::Interrupted, reason));
@@ -263,7 +265,8 @@ impl ChangeApplier<'_> {
         {
             cause.published_versions = None;
         }
-        let was_skipped = former_name(subject).is_some_and(|one| self.context.excludes(&one));
+        let was_skipped =
+            former_name(subject).is_some_and(|one| self.context.config.excludes(&one));
         if subject.moves == Some(PublicationMove::Joins) || was_skipped {
             if *target != name || !has_rows(session, target).await? {
                 return self.copy_rows(target, None, "it became published").await;
@@ -287,11 +290,7 @@ impl ChangeApplier<'_> {
             self.mark_unchecked_casts(subject).await?;
             // A partition's rewrite hides an unpublished TRUNCATE that came just before it.
             if checksum.was_unlogged
-                || *target != name
-                    && !self
-                        .copies
-                        .is_archive(session, self.context, target)
-                        .await?
+                || *target != name && !self.copies.is_archive(session, target).await?
             {
                 self.copy_rows(target, None, reason).await?;
             } else {
@@ -309,7 +308,7 @@ impl ChangeApplier<'_> {
         if subject.moves == Some(PublicationMove::Leaves)
             && is_delisted
             && subject.former_target.as_ref() == Some(&name)
-            && let Some((relation, _)) = find_table(self.session, &name).await?
+            && let Some(relation) = find_table(self.session, &name).await?
         {
             let reason = "on the publisher, it was removed from the publication";
             self.copies

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use tokio_postgres::types::Oid;
 use walbraid_catalog::{CommandPlan, former_name};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, RewriteChecksum};
+use walbraid_schemas::ddl::{ChangeSubject, RewriteChecksum};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, StopKind};
@@ -17,7 +17,7 @@ use walbraid_subscriber::marks::Mark;
 use super::describe::{
     find_table, has_rows, is_partition, quote_table, read_leaves, read_table_name,
 };
-use super::enum_labels::USERS;
+use super::enum_labels::{USERS, list_new_columns};
 use super::schema_change::ChangeApplier;
 use crate::table_sync::writers::{ColumnChoice, find_own_column, written_by};
 
@@ -164,8 +164,7 @@ impl ChangeApplier<'_> {
     /// then replaces them.
     async fn protect_namesake(&mut self, subject: &ChangeSubject) -> Result<(), Failure> {
         let (session, context) = (self.session, self.context);
-        let columns = subject.objects.iter().filter(|one| one.kind == "column");
-        let added = columns.filter(|one| one.reason == DescriptionReason::New);
+        let added = list_new_columns(subject);
         let added = Vec::from_iter(added.filter_map(|one| one.notes.get("unquoted").cloned()));
         let Some(target) = subject.target.as_ref().filter(|_| !added.is_empty()) else {
             return Ok(());
@@ -184,7 +183,7 @@ impl ChangeApplier<'_> {
         let Some(writer) = find_own_column(session, &table, added).await? else {
             return Ok(());
         };
-        let writers = self.copies.read_writers(session, context).await?;
+        let writers = self.copies.read_writers(session).await?;
         // Another publisher of a merged table has added the column first.
         if (writers.find(target, &context.config.replication))
             .is_some_and(|one| one.is_replicated())
@@ -202,7 +201,7 @@ impl ChangeApplier<'_> {
     }
 
     async fn protect_schema(&mut self, schema: &str) -> Result<(), Failure> {
-        let writers = self.copies.read_writers(self.session, self.context).await?;
+        let writers = self.copies.read_writers(self.session).await?;
         let mut shared = writers
             .list_replicated(&self.context.config.replication)
             .into_iter();
@@ -217,7 +216,7 @@ impl ChangeApplier<'_> {
         table: &TableName,
         effect: TableEffect<'_>,
     ) -> Result<(), Failure> {
-        let writers = self.copies.read_writers(self.session, self.context).await?;
+        let writers = self.copies.read_writers(self.session).await?;
         let replication = &self.context.config.replication;
         let writer = if effect.removes_data() {
             writers.examine(self.session, table, replication).await?

@@ -80,7 +80,7 @@ pub(super) async fn admit_returning(
             continue;
         };
         let former = TableName::new(schema, rename.from.as_str());
-        if context.excludes(&former) {
+        if context.config.excludes(&former) {
             continue;
         }
         let found = session

@@ -205,10 +205,7 @@ impl ChangeApplier<'_> {
     /// An explicit cast cuts a value that is too long, which only a copy can undo.
     async fn may_cut_values(&mut self, step: &CommandStep) -> Result<bool, Failure> {
         if let Some(table) = &step.table
-            && self
-                .copies
-                .is_archive(self.session, self.context, table)
-                .await?
+            && self.copies.is_archive(self.session, table).await?
         {
             return Ok(false);
         }
@@ -240,7 +237,7 @@ impl ChangeApplier<'_> {
         table: &TableName,
         stepped: &TableName,
     ) -> Result<bool, Failure> {
-        let (session, context, change) = (self.session, self.context, self.change);
+        let (session, change) = (self.session, self.change);
         let subject = |name: &TableName| find_subject(change, name);
         let root = subject(stepped).and_then(|one| {
             (one.target.clone()).filter(|target| one.is_partitioned || target != stepped)
@@ -264,14 +261,12 @@ impl ChangeApplier<'_> {
         may_differ |= subject(stepped).is_some_and(|one| one.checksum.is_some());
         for name in &published {
             may_differ |= self.copies.is_unready(name);
-            if !self.copies.may_replace(session, context, name).await? {
+            if !self.copies.may_replace(session, name).await? {
                 return Ok(false);
             }
         }
         // No copy refills an unlogged table.
-        if !may_differ
-            || published.is_empty() && self.copies.is_archive(session, context, table).await?
-        {
+        if !may_differ || published.is_empty() && self.copies.is_archive(session, table).await? {
             return Ok(false);
         }
         for name in &published {

@@ -11,11 +11,13 @@ mod parked;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
+use walbraid_subscriber::config::{ConsumerConfig, ReplicationSettings};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::marks::extents::PublishedExtents;
 use walbraid_subscriber::marks::{self, Mark};
@@ -23,7 +25,6 @@ use walbraid_subscriber::store::marks::copies::{forget_table, rename_schema, ren
 use walbraid_subscriber::store::table_sync::cause::{self, CopyCause};
 use walbraid_subscriber::store::table_sync::{self, Reason, filled, steps};
 
-use super::context::DdlContext;
 use crate::table_sync::writers::{name_own_rows, sum_versions};
 use crate::table_sync::{OtherWriter, OtherWriters};
 
@@ -38,6 +39,8 @@ enum NameChange {
 /// The copies of one transaction. Tables are named as their rows are published.
 #[derive(Default)]
 pub(super) struct CopyLedger {
+    stream: String,
+    replication: Arc<ReplicationSettings>,
     commit_lsn: Lsn,
     /// The tables whose copy was in progress.
     unready: BTreeSet<TableName>,
@@ -56,14 +59,16 @@ pub(super) struct CopyLedger {
 impl CopyLedger {
     pub(super) async fn read(
         session: &Session,
-        stream: &str,
+        config: &ConsumerConfig,
         commit_lsn: Lsn,
     ) -> Result<Self, Failure> {
-        let unready = table_sync::list_unready(session, stream).await?;
+        let unready = table_sync::list_unready(session, &config.stream).await?;
         let automatic = unready
             .iter()
             .filter_map(|(table, id)| Some((table.clone(), (*id)?)));
         Ok(Self {
+            stream: config.stream.clone(),
+            replication: Arc::clone(&config.replication),
             automatic: automatic.collect(),
             unready: unready.into_keys().collect(),
             commit_lsn,
@@ -111,12 +116,11 @@ impl CopyLedger {
     pub(super) async fn is_archive(
         &mut self,
         session: &Session,
-        context: &DdlContext,
         table: &TableName,
     ) -> Result<bool, Failure> {
         let extents = match self.extents.take() {
             Some(extents) => extents,
-            None => PublishedExtents::read(session, &context.config.stream).await?,
+            None => PublishedExtents::read(session, &self.stream).await?,
         };
         let omitted = self.extents.insert(extents).find_omitted(session, table);
         Ok(omitted.await?.is_archive())
@@ -144,14 +148,10 @@ impl CopyLedger {
     pub(super) async fn read_writers(
         &mut self,
         session: &Session,
-        context: &DdlContext,
     ) -> Result<&mut OtherWriters, Failure> {
         let writers = match self.writers.take() {
             Some(writers) => writers,
-            None => {
-                OtherWriters::read(session, &context.config.stream, &context.config.replication)
-                    .await?
-            }
+            None => OtherWriters::read(session, &self.stream, &self.replication).await?,
         };
         Ok(self.writers.insert(writers))
     }
@@ -167,16 +167,16 @@ impl CopyLedger {
     pub(super) async fn may_replace(
         &mut self,
         session: &Session,
-        context: &DdlContext,
         table: &TableName,
     ) -> Result<bool, Failure> {
-        if !context.config.replication.snapshot.initial {
+        if !self.replication.snapshot.initial {
             return Ok(false);
         }
-        let writers = self.read_writers(session, context).await?;
-        Ok((writers
-            .examine(session, table, &context.config.replication)
-            .await?)
+        let replication = Arc::clone(&self.replication);
+        let writers = self.read_writers(session).await?;
+        Ok(writers
+            .examine(session, table, &replication)
+            .await?
             .is_none())
     }
 
@@ -184,20 +184,18 @@ impl CopyLedger {
     pub(super) async fn request(
         &mut self,
         session: &Session,
-        context: &DdlContext,
         table: &TableName,
         reason: &'static str,
     ) -> Result<(), Failure> {
         if self.restart(table) {
             return Ok(());
         }
-        if self.may_replace(session, context, table).await? {
-            let stream = &context.config.stream;
+        if self.may_replace(session, table).await? {
             self.stale.insert(table.clone(), reason);
-            self.store_names(session, stream).await?;
+            self.store_names(session).await?;
             let tables = std::slice::from_ref(table);
-            table_sync::request(session, stream, tables, Reason::OutOfSync).await?;
-            if let Some(id) = cause::find_automatic(session, stream, table).await? {
+            table_sync::request(session, &self.stream, tables, Reason::OutOfSync).await?;
+            if let Some(id) = cause::find_automatic(session, &self.stream, table).await? {
                 self.automatic.insert(table.clone(), id);
                 self.causes.entry(id).or_default().is_only_values = true;
             }
@@ -261,8 +259,8 @@ impl CopyLedger {
         }
     }
 
-    async fn store_names(&mut self, session: &Session, stream: &str) -> Result<(), Failure> {
-        let commit_lsn = self.commit_lsn;
+    async fn store_names(&mut self, session: &Session) -> Result<(), Failure> {
+        let (stream, commit_lsn) = (&self.stream, self.commit_lsn);
         for change in &std::mem::take(&mut self.names) {
             match change {
                 NameChange::Forget(table) => {
@@ -281,7 +279,7 @@ impl CopyLedger {
     }
 
     /// Writes the requests and marks. Returns how many copies it requested or restarted.
-    pub(super) async fn store(mut self, session: &Session, stream: &str) -> Result<u64, Failure> {
+    pub(super) async fn store(mut self, session: &Session) -> Result<u64, Failure> {
         for table in self.stale.clone().keys() {
             if let Some(cause) = self.read_cause(session, table).await?
                 && cause.published_versions.is_some()
@@ -289,15 +287,15 @@ impl CopyLedger {
                 cause.published_versions = sum_versions(session, table).await?;
             }
         }
-        self.store_names(session, stream).await?;
+        self.store_names(session).await?;
         for mark in self.marks {
-            marks::insert(session, stream, &mark.seen_at(self.commit_lsn)).await?;
+            marks::insert(session, &self.stream, &mark.seen_at(self.commit_lsn)).await?;
         }
         for (table, reason) in &self.stale {
             if let Some(id) = self.automatic.get(table) {
                 self.causes[id].write(session, *id).await?;
             }
-            steps::start_again(session, stream, table).await?;
+            steps::start_again(session, &self.stream, table).await?;
             if !self.unready.contains(table) {
                 tracing::info!(
                     event = "table_copy_repeated",

@@ -86,7 +86,7 @@ impl DdlTransaction {
         session.worker.begin(&session.sql, &attempt).await?;
         session.refresh_roles(&context.config.stream).await?;
         Ok(Self {
-            copies: CopyLedger::read(&session.sql, &context.config.stream, part.commit_lsn).await?,
+            copies: CopyLedger::read(&session.sql, &context.config, part.commit_lsn).await?,
             boundary: StreamBoundary::read(&session.sql, context).await?,
             others: OtherStreams::read(&session.sql, context).await?,
             session,
@@ -269,7 +269,7 @@ impl DdlTransaction {
         for report in &self.reports {
             report.store(sql, stream).await?;
         }
-        let copies = self.copies.store(sql, stream).await?;
+        let copies = self.copies.store(sql).await?;
         set_last_applied(sql, stream, commit_lsn).await?;
         if let Some((lane_id, wanted)) = &end.prepared {
             store::mark_applied(sql, *lane_id, wanted, &end.ending).await?;

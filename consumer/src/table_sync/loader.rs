@@ -53,7 +53,6 @@ pub use self::finish::EndedCopy;
 pub(crate) use self::finish::finish_copies;
 pub(crate) use self::kept_rows::{ParkedOutcome, apply_parked};
 pub(crate) use self::plan::mark_narrowed;
-pub(crate) use self::sessions::take_origin_sql;
 use walbraid_reader::error::{Failure, Retry, in_time};
 
 /// The pause after a permanent error that affects all tables, such as a missing Kafka ACL.

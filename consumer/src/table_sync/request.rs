@@ -20,9 +20,7 @@ pub async fn mark_withheld(
     why: &impl Display,
 ) -> Result<(), Failure> {
     let mark = Mark::with_cause(table.clone(), MarkCause::Withheld, "it needs a new copy");
-    // An existing mark would keep its reason.
-    marks::clear(sql, stream, &mark).await?;
-    marks::insert(sql, stream, &mark).await?;
+    marks::replace(sql, stream, &mark).await?;
     copies::withhold_all(sql, stream, table, why.to_string()).await
 }
 

@@ -18,6 +18,7 @@ use walbraid_apply::worker::{Next, Order, OutOfStep, Peers, Reply, ServerError, 
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_schemas::error::StopKind;
+use walbraid_subscriber::config::ConsumerConfig;
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::session::WriterSession;
 use walbraid_subscriber::metrics::LaneMetrics;
@@ -55,6 +56,31 @@ pub(crate) struct WorkerConfig {
     pub(crate) conflicts: ConflictInbox,
     pub(crate) loss: SessionErrorSlot,
     pub(crate) peers: Arc<Peers>,
+}
+
+impl WorkerConfig {
+    /// The configuration of a worker that belongs to no pool.
+    pub(crate) fn alone(
+        role: WorkerRole,
+        config: &ConsumerConfig,
+        metrics: &LaneMetrics,
+        conflicts: &ConflictInbox,
+    ) -> Self {
+        Self {
+            id: WorkerId(0),
+            stream: config.stream.clone(),
+            ledger: None,
+            lane_id: 0,
+            role,
+            on_missing: config.apply.on_missing,
+            truncate_cascade: config.apply.truncate_cascade && role != WorkerRole::Replay,
+            answer_limit: config.subscriber.answer_limit(),
+            metrics: metrics.clone(),
+            conflicts: conflicts.clone(),
+            loss: SessionErrorSlot::default(),
+            peers: Arc::default(),
+        }
+    }
 }
 
 pub(crate) enum PoolMessage {

@@ -22,6 +22,7 @@ use walbraid_apply::schedule::retry_rule::BackOff;
 use walbraid_apply::schedule::scheduler::InFlightLimits;
 use walbraid_apply::transaction::window::GroupLimits;
 use walbraid_kafka::topic::TopicConfig;
+use walbraid_schemas::inventory::TableName;
 use walbraid_wire::ConnectOptions;
 
 /// The approximate memory of one entry in the conflict hash, which has a budget of its own.
@@ -121,6 +122,11 @@ pub enum Ack {
 }
 
 impl ConsumerConfig {
+    /// Whether the table matches `exclude_tables`.
+    pub fn excludes(&self, table: &TableName) -> bool {
+        self.replication.excludes(&table.schema, &table.name)
+    }
+
     /// The memory of librdkafka's queue.
     pub fn queue_bytes(&self) -> usize {
         self.apply.memory_bytes / 4

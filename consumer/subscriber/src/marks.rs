@@ -21,4 +21,4 @@ pub use marker::{MarkProbe, MarkTracker};
 pub use renamed_schema::explain_renamed_schema;
 
 pub use crate::store::inventories::row_filters;
-pub use crate::store::marks::{Mark, MarkSnapshot, clear, insert, read, withhold};
+pub use crate::store::marks::{Mark, MarkSnapshot, clear, insert, read, replace, withhold};

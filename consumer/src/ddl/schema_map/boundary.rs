@@ -246,7 +246,7 @@ impl StreamBoundary {
         if row.try_get::<_, &str>(0)? == subject.owner {
             return Ok(false);
         }
-        let writers = copies.read_writers(session, context).await?;
+        let writers = copies.read_writers(session).await?;
         let mut shared = writers.list_replicated(replication).into_iter();
         Ok(row.try_get::<_, bool>(1)? || shared.any(|(table, _)| table.schema == name))
     }

@@ -35,11 +35,11 @@ impl ChangeApplier<'_> {
     ) -> Result<(), Failure> {
         let session = self.session;
         if !self.copies.restart(table) && find_table(session, table).await?.is_some() {
-            (self.copies.request(session, self.context, table, reason)).await?;
+            self.copies.request(session, table, reason).await?;
         }
         let cause = self.copies.read_cause(session, table).await?;
         if cause.is_some_and(|one| one.published_versions.is_none())
-            && !self.copies.is_archive(session, self.context, table).await?
+            && !self.copies.is_archive(session, table).await?
             && self.has_published_keys(table).await?
         {
             self.note_published_rows(table).await?;
@@ -71,9 +71,9 @@ impl ChangeApplier<'_> {
         &mut self,
         table: &TableName,
     ) -> Result<(), Failure> {
-        let (session, context) = (self.session, self.context);
+        let session = self.session;
         if self.copies.find_automatic(table).is_some()
-            && !self.copies.is_archive(session, context, table).await?
+            && !self.copies.is_archive(session, table).await?
             && let Some(cause) = self.copies.read_cause(session, table).await?
         {
             // The sum is computed at the commit.
@@ -148,7 +148,7 @@ impl ChangeApplier<'_> {
             return Ok(true);
         }
         // The publisher can purge an archive's rows before the copy's snapshot.
-        if self.copies.is_archive(session, self.context, table).await? {
+        if self.copies.is_archive(session, table).await? {
             return Ok(false);
         }
         let cause = self.copies.read_cause(session, table).await?;

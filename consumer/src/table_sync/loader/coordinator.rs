@@ -10,12 +10,13 @@ use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_schemas::process::backoff::BackOff;
 use walbraid_schemas::table_sync::{FailureKind, Id};
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::store::deferred;
 use walbraid_subscriber::store::lanes::copies::LanePositions;
 use walbraid_subscriber::store::table_sync::{errors, steps};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use super::ddl::{self, FailedDdlRetry};
+use super::ddl::FailedDdlRetry;
 use super::feed::ChunkFeed;
 use super::horizon::{self, HorizonKeeper};
 use super::job::{LoadJob, LoadOutcome};
@@ -110,7 +111,7 @@ impl<'a> LoadCoordinator<'a> {
         let open = async {
             let sql = sessions::open_control(context).await?;
             if retry_ddl {
-                ddl::retry_failed(&sql, &context.stream.name).await?;
+                deferred::clear_errors(&sql, &context.stream.name).await?;
             }
             Ok((store::lanes(&sql, context).await?, sql))
         };
@@ -250,6 +251,7 @@ impl<'a> LoadCoordinator<'a> {
         self.delayed.retain(|_, until| *until > Instant::now());
         self.first_failed.retain(|one, _| current.contains(one));
         let busy: HashSet<i32> = self.tables.values().map(|table| table.row.id).collect();
+        let (stream, replication) = (&self.context.stream.name, &self.context.config.replication);
         let mut writers: Option<OtherWriters> = None;
         for mut row in rows {
             let request = Id(row.request.into_bytes());
@@ -260,37 +262,25 @@ impl<'a> LoadCoordinator<'a> {
                 && !self.delayed.contains_key(&row.request)
                 && !self.stopped_requests.contains(&row.request)
             {
-                if self
-                    .context
-                    .config
-                    .replication
-                    .excludes(&row.name.schema, &row.name.name)
-                {
+                if self.context.config.excludes(&row.name) {
                     abandon(&self.sql, &mut row, "it matches consumer.exclude_tables").await?;
-                } else if (self
-                    .context
-                    .config
-                    .replication
+                } else if replication
                     .schema_map
-                    .to_publisher(&row.name.schema))
-                .is_none()
+                    .to_publisher(&row.name.schema)
+                    .is_none()
                 {
                     abandon(&self.sql, &mut row, "it is not published").await?;
                 }
                 if writers.is_none() {
-                    let (stream, replication) =
-                        (&self.context.stream.name, &self.context.config.replication);
                     writers = Some(OtherWriters::read(&self.sql, stream, replication).await?);
                 }
                 if let Some(writers) = &writers {
-                    let replication = &self.context.config.replication;
                     row.other_writers = writers.find(&row.name, replication);
                     row.row_filter = writers
                         .find_filter(&row.name, replication)
                         .map(str::to_owned);
                 }
-                let mut table =
-                    SyncTable::new(row, self.context.config.replication.replicates_sequences);
+                let mut table = SyncTable::new(row, replication.replicates_sequences);
                 horizon::admit(&self.sql, self.context, &mut table).await?;
                 self.tables.insert(request, table);
             }
@@ -575,13 +565,8 @@ async fn stop_copy(sql: &Sql, table: &mut SyncTable, stop: &Stop) -> Result<Uuid
     let mut next = table.row.clone();
     next.request = Uuid::new_v4();
     store::restart(sql, &table.row, next.request, None).await?;
-    errors::fail(
-        sql,
-        &next,
-        &store::error_text(sql, &stop.message, hint),
-        true,
-    )
-    .await?;
+    let error = store::error_text(sql, &stop.message, hint);
+    errors::fail(sql, &next, &error, true).await?;
     Ok(next.request)
 }
 

@@ -77,11 +77,6 @@ impl FailedDdlRetry {
     }
 }
 
-/// Lets the statements that failed run again.
-pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure> {
-    deferred::clear_errors(sql, stream).await
-}
-
 /// Runs a statement once, and returns whether it succeeded. A new error is logged and stored.
 pub(super) async fn attempt(
     sql: &Sql,

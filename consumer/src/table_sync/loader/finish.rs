@@ -16,17 +16,18 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::inventory::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::marks::{self, Mark};
+use walbraid_subscriber::store::deferred;
 use walbraid_subscriber::store::marks::copies;
 use walbraid_subscriber::store::table_sync::cause::CopyCause;
 use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
+use super::ddl_order;
 use super::parked::ReplayContext;
 use super::replay::TableReplay;
 use super::sessions::{self, LoaderSession, LoaderSessions};
 use super::store::{self, SyncRow};
-use super::{ddl, ddl_order};
 use crate::table_sync::{Reason, State};
 
 /// A table whose parked changes were to be applied.
@@ -44,17 +45,12 @@ pub(crate) async fn finish_copies(
     reached: Lsn,
 ) -> Result<Vec<EndedCopy>, Failure> {
     let (control, stream) = (sessions::open_control(context).await?, &context.stream.name);
-    ddl::retry_failed(&control, stream).await?;
+    deferred::clear_errors(&control, stream).await?;
     let (mut sessions, mut ended) = (LoaderSessions::new(context), Vec::new());
     for row in store::unfinished(&control, stream).await? {
         let has_copy = row.state == State::CatchingUp && row.snapshot_lsn.is_some();
         let has_old_rows = !row.is_partial && row.reason != Reason::Initial;
-        if !has_copy && !has_old_rows
-            || context
-                .config
-                .replication
-                .excludes(&row.name.schema, &row.name.name)
-        {
+        if !has_copy && !has_old_rows || context.config.excludes(&row.name) {
             continue;
         }
         let mut session = sessions.take(context).await?.ok_or(Failure::Shutdown)?;

@@ -149,11 +149,7 @@ async fn forget(session: &Session, context: &LoaderContext, row: &SyncRow) -> Re
     let Some(name) = steps::forget(session, row).await? else {
         return Ok(());
     };
-    if context
-        .config
-        .replication
-        .excludes(&name.schema, &name.name)
-    {
+    if context.config.excludes(&name) {
         return Ok(());
     }
     let stream = &context.stream.name;

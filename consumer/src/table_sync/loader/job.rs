@@ -6,6 +6,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::table_sync::{Chunk, TableCopy};
+use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::sequences;
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 
@@ -50,6 +51,14 @@ pub(super) enum LoadOutcome {
     },
 }
 
+/// The session and the table of a step that loads rows.
+#[derive(Clone, Copy)]
+pub(super) struct StepContext<'a> {
+    pub(super) session: &'a Session,
+    pub(super) loader: &'a LoaderContext,
+    pub(super) row: &'a SyncRow,
+}
+
 impl LoadJob {
     /// Runs the step. After an error the session must be discarded: a COPY that is refused at its
     /// start leaves the client out of step with the server.
@@ -60,18 +69,23 @@ impl LoadJob {
         row: &SyncRow,
     ) -> Result<LoadOutcome, Failure> {
         let session = &both.sql;
+        let step = StepContext {
+            session,
+            loader: context,
+            row,
+        };
         Ok(match self {
-            Self::Begin(copy) => load::begin(session, context, row, &copy).await?,
+            Self::Begin(copy) => load::begin(step, &copy).await?,
             Self::Chunk(plan, chunk, permit) => {
-                load::chunk(session, context, row, &plan, chunk).await?;
+                load::chunk(step, &plan, chunk).await?;
                 LoadOutcome::Chunk {
                     was_large: permit.is_some(),
                 }
             }
             Self::Complete(loaded) => {
-                let outcome = load::complete(session, context, row, &loaded).await?;
+                let outcome = load::complete(step, &loaded).await?;
                 if !row.has_ddl {
-                    load::analyze(session, context, row).await;
+                    load::analyze(step).await;
                 }
                 outcome
             }
@@ -80,7 +94,7 @@ impl LoadJob {
                 if !groups.is_empty() {
                     return Ok(LoadOutcome::GroupsDue(groups));
                 }
-                load::analyze(session, context, row).await;
+                load::analyze(step).await;
                 LoadOutcome::IndexesBuilt
             }
             Self::RunGroup(ids) => {

@@ -29,10 +29,9 @@ pub(super) use self::decision::RowVerdict;
 use self::decision::{CopyFacts, KeptRows, RowDoubt};
 use self::tally::RowComparer;
 use self::writer::ChangeWriter;
-use super::context::LoaderContext;
+use super::job::StepContext;
 use super::load::{TableLoad, delete_rows, has_rows};
 use super::own_columns::KEY_AND_COLUMNS;
-use super::store::SyncRow;
 use crate::table_sync::writers::sum_versions;
 
 /// The subject of the mark of a copy that is retried. That mark adds nothing to the copy's cause.
@@ -40,12 +39,11 @@ pub(super) const MIGRATED_COLUMNS: &str = "migrated columns";
 
 /// Deletes the publisher's rows from the table, in the open transaction.
 pub(super) async fn make_room(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
+    step: StepContext<'_>,
     load: &TableLoad,
 ) -> Result<RowVerdict, Failure> {
-    let stream = &context.stream.name;
+    let (session, row) = (step.session, step.row);
+    let stream = &step.loader.stream.name;
     let replaced = load.plan.select_replaced(row.reason);
     let cause = CopyCause::read(session, row.id).await?;
     let mut marks = claim_for_copy(session, stream, &row.name, load.offered.lsn).await?;
@@ -210,19 +208,14 @@ async fn read_facts(
 }
 
 /// Logs the rows that a loaded copy has kept, and marks the table if they may be wrong.
-pub(super) async fn report(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-    kept: KeptRows,
-) -> Result<(), Failure> {
+pub(super) async fn report(step: StepContext<'_>, kept: KeptRows) -> Result<(), Failure> {
     let count = kept.count;
     if count > 0 {
         tracing::info!(
             event = "table_rows_kept",
             rows = count,
             "the copy of table {} keeps the rows that only the subscriber has",
-            row.name
+            step.row.name
         );
     }
     let doubt = match kept.doubt {
@@ -236,8 +229,6 @@ pub(super) async fn report(
         }
     };
     let reason = format!("a copy has kept {count} of its rows, which the publisher lacks; {doubt}");
-    let mark = Mark::with_cause(row.name.clone(), MarkCause::Withheld, reason);
-    // An existing mark would keep its reason.
-    marks::clear(session, &context.stream.name, &mark).await?;
-    marks::insert(session, &context.stream.name, &mark).await
+    let mark = Mark::with_cause(step.row.name.clone(), MarkCause::Withheld, reason);
+    marks::replace(step.session, &step.loader.stream.name, &mark).await
 }

@@ -23,14 +23,12 @@ use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 use walbraid_subscriber::store::table_sync::{filled, steps};
 use walbraid_subscriber::store::{copy_chunks, parked, schema_maps};
 
-use super::context::LoaderContext;
-use super::job::LoadOutcome;
+use super::job::{LoadOutcome, StepContext};
 use super::kept_rows::{self, RowVerdict};
 use super::merge::{self, CopyMerge};
 use super::own_columns::SavedColumns;
 use super::plan::{LoadPlan, refuse_binary};
 use super::sessions::redact;
-use super::store::SyncRow;
 use crate::table_sync::writers::{ColumnChoice, find_outside_filter, find_own_column};
 use crate::table_sync::{OtherWriter, Reason, mark_withheld};
 
@@ -65,16 +63,15 @@ pub(super) struct TableLoad {
 
 /// Resumes `copy`, or starts it after removing what an earlier copy left.
 pub(super) async fn begin(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
+    step: StepContext<'_>,
     copy: &Arc<TableCopy>,
 ) -> Result<LoadOutcome, Failure> {
-    refuse_foreign_target(session, context, row).await?;
+    let (session, row) = (step.session, step.row);
+    refuse_foreign_target(step).await?;
     let mut load = TableLoad {
         copy: copy.id,
         offered: Arc::clone(copy),
-        plan: Arc::new(LoadPlan::read(session, context, copy).await?),
+        plan: Arc::new(LoadPlan::read(session, step.loader, copy).await?),
         is_direct: row.is_partial,
         chunks: HashSet::new(),
         checksum: 0,
@@ -100,10 +97,10 @@ pub(super) async fn begin(
     session.batch_execute("BEGIN").await?;
     // A staged first copy only adds rows, unless an earlier one has left its own.
     if (row.reason != Reason::Initial || row.is_partial)
-        && let Some(writer) = find_endangered_writer(session, row).await?
+        && let Some(writer) = find_endangered_writer(step).await?
         && has_rows(session, &load.plan, replaced).await?
     {
-        return withhold(session, context, row, &writer).await;
+        return withhold(step, &writer).await;
     }
     if row.loads_directly() && has_rows(session, &load.plan, replaced).await? {
         if !row.is_partial {
@@ -127,12 +124,11 @@ pub(super) async fn begin(
 
 /// Loads or stages a chunk, and records its number.
 pub(super) async fn chunk(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
+    step: StepContext<'_>,
     plan: &LoadPlan,
     chunk: Chunk,
 ) -> Result<(), Failure> {
+    let (session, row) = (step.session, step.row);
     let (header, data) = (chunk.header, Bytes::from(chunk.data));
     let size_bytes = data.len();
     let staged = row.is_staged().then_some(&data[..]);
@@ -141,7 +137,7 @@ pub(super) async fn chunk(
     if !row.is_staged() {
         let mut narrowed = BTreeSet::new();
         plan.write(session, data, None, &mut narrowed).await?;
-        plan.mark(session, context, narrowed).await?;
+        plan.mark(session, step.loader, narrowed).await?;
     }
     steps::count_chunk(session, row, header.rows, size_bytes).await?;
     commit(session).await
@@ -150,14 +146,13 @@ pub(super) async fn chunk(
 /// Completes a copy that has all its chunks. Staged rows replace the table's rows, except in a
 /// first copy.
 pub(super) async fn complete(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
+    step: StepContext<'_>,
     load: &TableLoad,
 ) -> Result<LoadOutcome, Failure> {
+    let (session, row) = (step.session, step.row);
     let mut horizon = row.horizon;
     let is_automatic = row.reason == Reason::OutOfSync && horizon.is_none();
-    if row.is_staged() && (is_automatic || context.config.replication.may_be_two_way()) {
+    if row.is_staged() && (is_automatic || step.loader.config.replication.may_be_two_way()) {
         merge::begin_locked(session, load).await?;
     } else {
         session.batch_execute("BEGIN").await?;
@@ -167,28 +162,28 @@ pub(super) async fn complete(
         let may_replace = row.reason != Reason::Initial || horizon.is_some();
         let replaces = may_replace && has_rows(session, &load.plan, replaced).await?;
         if replaces {
-            let mut writer = find_endangered_writer(session, row).await?;
+            let mut writer = find_endangered_writer(step).await?;
             // The lanes have passed the snapshot, so the table has the publisher's migrations.
             if writer.is_none() && is_automatic {
                 let unpublished = ColumnChoice::Except(&load.plan.column_names);
                 writer = find_own_column(session, &row.name, unpublished).await?;
             }
             if let Some(writer) = &writer {
-                return withhold(session, context, row, writer).await;
+                return withhold(step, writer).await;
             }
             refuse_acting_keys(session, &load.plan).await?;
         }
         if replaces && is_automatic {
-            return Box::pin(complete_automatic(session, context, row, load)).await;
+            return Box::pin(complete_automatic(step, load)).await;
         }
         let mut saved = None;
         let condition;
         if let Some(horizon) = &mut horizon {
-            let merge = CopyMerge::plan(session, context, row, load, *horizon).await?;
-            (condition, *horizon) = merge.make_room(session, context, row, load).await?;
+            let merge = CopyMerge::plan(step, load, *horizon).await?;
+            (condition, *horizon) = merge.make_room(step, load).await?;
         } else {
-            if context.config.replication.may_be_two_way() {
-                merge::mark_untracked(session, context, row, load).await?;
+            if step.loader.config.replication.may_be_two_way() {
+                merge::mark_untracked(step, load).await?;
             }
             if replaces {
                 if row.reason == Reason::Resync {
@@ -196,14 +191,14 @@ pub(super) async fn complete(
                 }
                 delete_rows(session, &load.plan, replaced).await?;
             }
-            condition = select_loaded(session, row, &load.plan).await?;
+            condition = select_loaded(step, &load.plan).await?;
         }
-        write_staged(session, context, row, load, condition.as_deref()).await?;
+        write_staged(step, load, condition.as_deref()).await?;
         if let Some(saved) = saved {
             saved.restore(session).await?;
         }
         if horizon.is_none() {
-            settle_cause(session, row, load, 0).await?;
+            settle_cause(step, load, 0).await?;
         }
     }
     steps::finish_load(session, row).await?;
@@ -213,19 +208,18 @@ pub(super) async fn complete(
 
 /// Replaces only the publisher's rows, or loads nothing. The table must be locked.
 async fn complete_automatic(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
+    step: StepContext<'_>,
     load: &TableLoad,
 ) -> Result<LoadOutcome, Failure> {
+    let (session, row) = (step.session, step.row);
     session.batch_execute("SAVEPOINT old_rows").await?;
-    let why = match kept_rows::make_room(session, context, row, load).await {
+    let why = match kept_rows::make_room(step, load).await {
         Ok(RowVerdict::Load(kept)) => {
-            let condition = select_loaded(session, row, &load.plan).await?;
-            match write_staged(session, context, row, load, condition.as_deref()).await {
+            let condition = select_loaded(step, &load.plan).await?;
+            match write_staged(step, load, condition.as_deref()).await {
                 Ok(()) => {
-                    settle_cause(session, row, load, kept.count).await?;
-                    kept_rows::report(session, context, row, kept).await?;
+                    settle_cause(step, load, kept.count).await?;
+                    kept_rows::report(step, kept).await?;
                     steps::finish_load(session, row).await?;
                     commit(session).await?;
                     return Ok(LoadOutcome::Completed(None));
@@ -253,14 +247,14 @@ async fn complete_automatic(
     steps::count_chunk(session, row, 0, 0).await?;
     let cause = CopyCause::read(session, row.id).await?;
     if cause.unknown_columns.is_empty() && cause.cast_columns.is_empty() {
-        return withhold(session, context, row, &why).await;
+        return withhold(step, &why).await;
     }
     // The changes must stay parked, because their new values could select the wrong rows.
     let reason = format!("it needs a copy after a migration, but {why}");
     let mark = Mark::with_cause(row.name.clone(), MarkCause::Withheld, reason)
         .about(kept_rows::MIGRATED_COLUMNS)
         .seen_at(load.offered.lsn);
-    marks::insert(session, &context.stream.name, &mark).await?;
+    marks::insert(session, &step.loader.stream.name, &mark).await?;
     commit(session).await?;
     Err(Failure::Definite(
         Stop::new(StopKind::SubscriberShape, why).hint(mark.hint()),
@@ -268,38 +262,32 @@ async fn complete_automatic(
 }
 
 /// The condition for the staged rows. A table that lacks its extension's rows gets the publisher's.
-async fn select_loaded(
-    session: &Session,
-    row: &SyncRow,
-    plan: &LoadPlan,
-) -> Result<Option<String>, Failure> {
-    let is_filtered = plan.membership.is_some() && has_rows(session, plan, "true").await?;
-    Ok(is_filtered.then(|| plan.select_replaced(row.reason).to_owned()))
+async fn select_loaded(step: StepContext<'_>, plan: &LoadPlan) -> Result<Option<String>, Failure> {
+    let is_filtered = plan.membership.is_some() && has_rows(step.session, plan, "true").await?;
+    Ok(is_filtered.then(|| plan.select_replaced(step.row.reason).to_owned()))
 }
 
 /// If the copy starts again, only what has happened since this snapshot may count.
 async fn settle_cause(
-    session: &Session,
-    row: &SyncRow,
+    step: StepContext<'_>,
     load: &TableLoad,
     kept_rows: i64,
 ) -> Result<(), Failure> {
-    cause::record_load(session, row.id, kept_rows).await?;
-    parked::delete_below(session, row.id, load.offered.lsn).await
+    cause::record_load(step.session, step.row.id, kept_rows).await?;
+    parked::delete_below(step.session, step.row.id, load.offered.lsn).await
 }
 
 /// Moves the staged rows that meet `condition` to the table.
 async fn write_staged(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
+    step: StepContext<'_>,
     load: &TableLoad,
     condition: Option<&str>,
 ) -> Result<(), Failure> {
+    let session = step.session;
     let (mut rows, mut narrowed) = (Vec::new(), BTreeSet::new());
     let count = load.chunks.len() as i64;
     for number in 0..count {
-        copy_chunks::append_staged(session, row.id, number, &mut rows).await?;
+        copy_chunks::append_staged(session, step.row.id, number, &mut rows).await?;
         // Each statement repeats the condition, so it gets at least as many bytes of rows.
         if number + 1 == count || rows.len() >= condition.map_or(0, str::len) {
             let rows = std::mem::take(&mut rows).into();
@@ -308,22 +296,23 @@ async fn write_staged(
                 .await?;
         }
     }
-    load.plan.mark(session, context, narrowed).await
+    load.plan.mark(session, step.loader, narrowed).await
 }
 
 /// Collects the planner's statistics, if the role may. A failure does not fail the copy.
 ///
 /// ANALYZE's lock does not conflict with the lanes' row changes.
-pub(super) async fn analyze(session: &Session, context: &LoaderContext, row: &SyncRow) {
+pub(super) async fn analyze(step: StepContext<'_>) {
+    let row = step.row;
     let name = quote::qualified(&row.name.schema, &row.name.name);
     let analyze = format!(
         "SET LOCAL client_min_messages = error; \
          SET LOCAL lock_timeout = {ANALYZE_LOCK_TIMEOUT_MS}; ANALYZE {name}"
     );
-    if let Err(error) = session.batch_execute(&analyze).await {
+    if let Err(error) = step.session.batch_execute(&analyze).await {
         log_unanalyzed(&row.name, error.code().map(|state| state.code()));
     }
-    if analyze_parents(session, context, row).await.is_err() {
+    if analyze_parents(step).await.is_err() {
         tracing::info!(
             event = "table_not_analyzed",
             "could not analyze the parents of table {}",
@@ -333,18 +322,15 @@ pub(super) async fn analyze(session: &Session, context: &LoaderContext, row: &Sy
 }
 
 /// Autovacuum never analyzes a parent. This does so once, after the last of the partitions.
-async fn analyze_parents(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-) -> Result<(), Failure> {
+async fn analyze_parents(step: StepContext<'_>) -> Result<(), Failure> {
+    let (session, row) = (step.session, step.row);
     let parents = session
         .query(PARENTS, &[&row.name.schema, &row.name.name])
         .await?;
     if parents.is_empty() {
         return Ok(());
     }
-    let children = filled::list_loaded_children(session, &context.stream.name, row.id).await?;
+    let children = filled::list_loaded_children(session, &step.loader.stream.name, row.id).await?;
     if children.is_empty() {
         return Ok(());
     }
@@ -368,26 +354,21 @@ fn log_unanalyzed(table: &impl Display, sqlstate: Option<&str>) {
 
 /// Fails if the table is in a schema to which another stream maps one of its own. A stream without
 /// a map asks only about a table that has another writer.
-async fn refuse_foreign_target(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-) -> Result<(), Failure> {
-    let (schema, map) = (&row.name.schema, &context.config.replication.schema_map);
-    if map.find_source(schema).is_some() || map.is_empty() && row.other_writers.is_none() {
+async fn refuse_foreign_target(step: StepContext<'_>) -> Result<(), Failure> {
+    let schema = &step.row.name.schema;
+    let map = &step.loader.config.replication.schema_map;
+    if map.find_source(schema).is_some() || map.is_empty() && step.row.other_writers.is_none() {
         return Ok(());
     }
-    let foreign = schema_maps::read_foreign_targets(session, &context.stream.name).await?;
+    let foreign = schema_maps::read_foreign_targets(step.session, &step.loader.stream.name).await?;
     let describe = |owner: &String| schema_maps::describe_foreign_target(schema, owner);
     let stop = foreign.get(schema).map(describe);
     stop.map_or(Ok(()), |stop| Err(Failure::Definite(stop)))
 }
 
 /// The writer whose rows the copy must not replace.
-async fn find_endangered_writer(
-    session: &Session,
-    row: &SyncRow,
-) -> Result<Option<OtherWriter>, Failure> {
+async fn find_endangered_writer(step: StepContext<'_>) -> Result<Option<OtherWriter>, Failure> {
+    let row = step.row;
     // A merge keeps the rows that the copy is not known to replace.
     let is_merged =
         |one: CopyHorizon| one.is_drained == Some(true) || row.reason == Reason::Initial;
@@ -402,17 +383,13 @@ async fn find_endangered_writer(
     if writer.is_some() {
         return Ok(writer);
     }
-    find_outside_filter(session, &row.name, row.row_filter.as_deref()).await
+    find_outside_filter(step.session, &row.name, row.row_filter.as_deref()).await
 }
 
 /// Gives the copy up and marks the table, which keeps its rows and is replicated again.
-async fn withhold(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-    why: &impl Display,
-) -> Result<LoadOutcome, Failure> {
-    mark_withheld(session, &context.stream.name, &row.name, why).await?;
+async fn withhold(step: StepContext<'_>, why: &impl Display) -> Result<LoadOutcome, Failure> {
+    let (session, row) = (step.session, step.row);
+    mark_withheld(session, &step.loader.stream.name, &row.name, why).await?;
     steps::withhold(session, row).await?;
     let cause = CopyCause::read(session, row.id).await?;
     commit(session).await?;

@@ -24,10 +24,9 @@ use walbraid_subscriber::store::table_sync::horizon::{
 use walbraid_subscriber::store::tracking::HAS_SLOT;
 use walbraid_subscriber::store::tracking::versions::{self, RowVersions};
 
-use super::context::LoaderContext;
+use super::job::StepContext;
 use super::load::TableLoad;
 use super::sessions::redact;
-use super::store::SyncRow;
 use crate::table_sync::Reason;
 
 /// Writers queue behind a lock request, so the wait is short. It exceeds the default
@@ -88,34 +87,28 @@ pub(super) async fn begin_locked(session: &Session, load: &TableLoad) -> Result<
 }
 
 /// Marks a two-way table without a horizon, unless nobody can have written to it.
-pub(super) async fn mark_untracked(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-    load: &TableLoad,
-) -> Result<(), Failure> {
+pub(super) async fn mark_untracked(step: StepContext<'_>, load: &TableLoad) -> Result<(), Failure> {
     let select = format!(
         "SELECT WHERE {HAS_SLOT} AND ($2 OR EXISTS (
              SELECT FROM (SELECT $1::text::regclass
                           UNION SELECT relid FROM pg_partition_tree($1::text::regclass)) t (relid)
              WHERE pg_relation_size(relid) > 0))"
     );
-    let replaces = row.reason == Reason::Resync;
-    let found = (**session)
+    let replaces = step.row.reason == Reason::Resync;
+    let found = (**step.session)
         .query_opt(&select, &[&load.plan.name, &replaces])
         .await?;
-    mark(session, context, row, found.map(|_| UNTRACKED)).await
+    mark(step, found.map(|_| UNTRACKED)).await
 }
 
 impl CopyMerge {
     /// The table must be locked.
     pub(super) async fn plan(
-        session: &Session,
-        context: &LoaderContext,
-        row: &SyncRow,
+        step: StepContext<'_>,
         load: &TableLoad,
         horizon: CopyHorizon,
     ) -> Result<Self, Failure> {
+        let row = step.row;
         let MergeFacts {
             key,
             is_unique,
@@ -123,10 +116,10 @@ impl CopyMerge {
             has_slot,
             has_other_copy,
             was_untracked,
-        } = read_merge_facts(session, row, &load.plan.name).await?;
+        } = read_merge_facts(step.session, row, &load.plan.name).await?;
 
         let key = Vec::from_iter(key.iter().map(|name| quote::identifier(name)));
-        let conflicts = &context.config.replication.conflicts;
+        let conflicts = &step.loader.config.replication.conflicts;
         let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
         let can_merge = rules.is_convergent() && is_unique && load.plan.can_filter_by(&key);
         let is_first = row.reason == Reason::Initial;
@@ -178,13 +171,12 @@ impl CopyMerge {
     /// the condition that copied rows must meet, and the horizon as it is now stored.
     pub(super) async fn make_room(
         self,
-        session: &Session,
-        context: &LoaderContext,
-        row: &SyncRow,
+        step: StepContext<'_>,
         load: &TableLoad,
     ) -> Result<(Option<String>, CopyHorizon), Failure> {
+        let session = step.session;
         let table = RowVersions {
-            stream: &context.stream.name,
+            stream: &step.loader.stream.name,
             name: &load.plan.name,
             own_rows: &load.plan.own_rows,
         };
@@ -198,10 +190,10 @@ impl CopyMerge {
             .or(has_unsure.then_some(UNDRAINED))
             .or((has_newer && self.fears_newer).then_some(UNMERGED))
             .or((found.is_rewritten && keeps_newer && !self.is_addition).then_some(REWRITTEN));
-        mark(session, context, row, doubt).await?;
+        mark(step, doubt).await?;
 
         let kept_since = keeps_newer.then_some(self.newer_since);
-        let replaces = row.reason != Reason::Initial;
+        let replaces = step.row.reason != Reason::Initial;
         let replaced = table.select_replaced(self.is_addition, kept_since, replaces);
         // A published table without a replica identity refuses even a DELETE of no rows.
         if replaced.exist(session).await? {
@@ -211,22 +203,17 @@ impl CopyMerge {
         let mut horizon = self.horizon;
         let needs_replay = self.key_hash.is_some() && (has_newer || horizon.has_peers);
         horizon.replay_from = needs_replay.then_some(self.newer_since);
-        stamp_merge(session, row, horizon.replay_from, self.stamp).await?;
+        stamp_merge(session, step.row, horizon.replay_from, self.stamp).await?;
         let condition = Option::zip(hash, found.keys.as_deref())
             .map(|(hash, keys)| versions::exclude_keys_sql(hash, keys));
         Ok((condition, horizon))
     }
 }
 
-async fn mark(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-    reason: Option<&str>,
-) -> Result<(), Failure> {
+async fn mark(step: StepContext<'_>, reason: Option<&str>) -> Result<(), Failure> {
     let Some(reason) = reason else {
         return Ok(());
     };
-    let mark = Mark::with_cause(row.name.clone(), MarkCause::Overwritten, reason);
-    marks::insert(session, &context.stream.name, &mark).await
+    let mark = Mark::with_cause(step.row.name.clone(), MarkCause::Overwritten, reason);
+    marks::insert(step.session, &step.loader.stream.name, &mark).await
 }

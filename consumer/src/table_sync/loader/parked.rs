@@ -140,10 +140,8 @@ impl ParkedChanges {
         } else if let Some(last) = records.last_mut() {
             last.is_last = true;
         }
-        let (stream, replication) = (
-            &context.loader.stream.name,
-            &context.loader.config.replication,
-        );
+        let stream = &context.loader.stream.name;
+        let replication = &context.loader.config.replication;
         for definition in truncated {
             let (sql, mapped) = (context.session, &self.mappings[&definition]);
             let writers = OtherWriters::read(sql, stream, replication).await?;
@@ -161,9 +159,7 @@ async fn map(
     table_id: i32,
     definition: i64,
 ) -> Result<Arc<Mapped>, Failure> {
-    let ReplayContext {
-        loader, session, ..
-    } = context;
+    let (loader, session) = (context.loader, context.session);
     let table = read_table(session, table_id, definition).await?;
     let mapped = plan::map(session, loader, Arc::new(table)).await?;
     set_handling(session, &loader.config, &loader.config.replication, &mapped).await?;

@@ -35,7 +35,7 @@ use super::sessions::redact;
 use crate::table_sync::Reason;
 
 /// The largest CopyData message. The client copies each one into its send buffer.
-pub(super) const COPY_DATA_BYTES: usize = 1 << 20;
+const COPY_DATA_BYTES: usize = 1 << 20;
 
 /// The columns of a table that take a value of their own type unchanged.
 const PLAIN_COLUMNS: &str = "
@@ -174,19 +174,11 @@ impl LoadPlan {
                 .into_iter()
                 .flat_map(|condition| [" WHERE ", condition]),
         );
-        let mut sink = pin!(session.copy_in::<_, Bytes>(&copy).await.map_err(redact)?);
-        if self.binary.is_some() {
-            sink.feed(binary::HEADER.into()).await.map_err(redact)?;
-        }
-        while !rows.is_empty() {
-            let piece = rows.split_to(rows.len().min(COPY_DATA_BYTES));
-            sink.send(piece).await.map_err(redact)?;
-        }
         let Some(table) = self.binary.as_ref().map(|one| &one.definition) else {
-            return sink.finish().await.map(drop).map_err(redact);
+            return copy_in(session, &copy, vec![rows]).await;
         };
-        sink.feed(binary::TRAILER.into()).await.map_err(redact)?;
-        sink.finish().await.map_err(redact)?;
+        let parts = vec![binary::HEADER.into(), rows, binary::TRAILER.into()];
+        copy_in(session, &copy, parts).await?;
         // A column that has got another type of the same size would have misread its bytes.
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
@@ -211,6 +203,18 @@ impl LoadPlan {
             None => Ok(()),
         }
     }
+}
+
+/// Runs a COPY FROM STDIN with these parts as its input.
+pub(super) async fn copy_in(sql: &Sql, copy: &str, parts: Vec<Bytes>) -> Result<(), Failure> {
+    let mut sink = pin!(sql.copy_in::<_, Bytes>(copy).await.map_err(redact)?);
+    for mut part in parts {
+        while !part.is_empty() {
+            let piece = part.split_to(part.len().min(COPY_DATA_BYTES));
+            sink.feed(piece).await.map_err(redact)?;
+        }
+    }
+    sink.finish().await.map(drop).map_err(redact)
 }
 
 /// Whether a published column has a type such as `regclass`.

@@ -9,13 +9,10 @@ use tokio_postgres::error::DbError;
 use walbraid_apply::change::failure::{self, ServerFailure};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::Stop;
-use walbraid_schemas::sql::quote;
 use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::database::origin::create_sql;
-use walbraid_subscriber::database::session::{
-    APPLY_SETTINGS, SessionConfig, TEXT_SETTINGS, WriterSession,
-};
+use walbraid_subscriber::database::origin;
+use walbraid_subscriber::database::session::{SessionConfig, WriterSession};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
@@ -91,7 +88,7 @@ impl ReplayWorker {
             self.process_id = Some(session.process_id);
             if let Some(origin) = &self.origin {
                 context.session.batch_execute(RELEASE_ORIGIN).await?;
-                session.query(&take_origin_sql(origin)).await?;
+                session.query(&origin::take_sql(origin)).await?;
             }
             session.prepare_control();
             source.prepare(&mut session, &context.loader.stream.name);
@@ -112,7 +109,7 @@ impl ReplayWorker {
             session.query(RELEASE_ORIGIN).await?;
             context
                 .session
-                .batch_execute(&take_origin_sql(origin))
+                .batch_execute(&origin::take_sql(origin))
                 .await?;
         }
         self.idle = Some(session);
@@ -227,21 +224,13 @@ impl LoaderSession {
 async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<LoaderSession, Failure> {
     let stream = &context.stream.name;
     let name = application_name(stream, 0, "copy");
-    let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
-    settings.retain(|(setting, _)| *setting != "enable_seqscan");
-    settings.extend([
-        ("application_name", name.as_str()),
-        ("statement_timeout", "0"),
-        ("lock_timeout", "0"),
-        ("standard_conforming_strings", "on"),
-    ]);
-    let sql = side_session::open_with(&context.config.subscriber.worker(), &settings).await?;
-    let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
+    let options = context.config.subscriber.worker();
+    let sql = side_session::open_writer(&options, &name, &[("enable_seqscan", "on")]).await?;
     sql.batch_execute(&share_lock_sql(stream)).await?;
     require_owner(&sql, stream, context.owner).await?;
     if let Some(origin) = origin {
-        sql.batch_execute(&create_sql(origin)).await?;
-        sql.batch_execute(&take_origin_sql(origin)).await?;
+        sql.batch_execute(&origin::create_sql(origin)).await?;
+        sql.batch_execute(&origin::take_sql(origin)).await?;
     }
     Ok(LoaderSession {
         sql: Session::new(sql).await?,
@@ -274,14 +263,6 @@ fn share_lock_sql(stream: &str) -> String {
     format!(
         "SELECT pg_advisory_lock_shared({LOADER_CLASS}, {})",
         lock_key(stream)
-    )
-}
-
-/// The SQL that makes the session write under this replication origin.
-pub(crate) fn take_origin_sql(origin: &str) -> String {
-    format!(
-        "SELECT pg_replication_origin_session_setup({})",
-        quote::literal(origin)
     )
 }
 

@@ -341,6 +341,12 @@ pub fn create_sql(name: &str) -> String {
     )
 }
 
+/// The SQL that makes the session write under this origin.
+pub fn take_sql(name: &str) -> String {
+    let name = literal(name);
+    format!("SELECT pg_catalog.pg_replication_origin_session_setup({name})")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,13 +18,14 @@ use std::time::{Duration, Instant};
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::error::{Stop, StopKind};
+use walbraid_schemas::sql::quote::literal;
 use walbraid_wire::{
     CancelToken, ConnectOptions, Connection, Error, Receiver, Sender, ServerVersion, Sql, SqlState,
     Startup, TransactionStatus, no_pooler,
 };
 
 use crate::database::fence::{Ownership, owned_sql, share_sql};
-use crate::database::origin::{LaneOrigins, create_sql};
+use crate::database::origin::{LaneOrigins, create_sql, take_sql};
 
 /// Text settings of every session that handles values. The order of day and month stays that of the
 /// database: dates of the log begin with their year, and are read alike in any.
@@ -121,7 +122,7 @@ pub struct WriterSession {
     pub lock_timeout_ms: u64,
     /// The shortest time that the server has taken to answer.
     round_trip: Option<Duration>,
-    /// The name of its replication origin, with quotes doubled; none if origins are not used.
+    /// The name of its replication origin; none if origins are not used.
     origin: Option<String>,
 }
 
@@ -155,14 +156,9 @@ impl WriterSession {
         let origin = reserved.as_deref().or(origin);
         if let Some(origin) = origin {
             connection.simple_query(&create_sql(origin)).await?;
+            take(&mut connection, &take_sql(origin)).await?;
         }
-        let origin = origin.map(|origin| origin.replace('\'', "''"));
-        if let Some(origin) = &origin {
-            let setup =
-                format!("SELECT pg_catalog.pg_replication_origin_session_setup('{origin}')");
-            take(&mut connection, &setup).await?;
-        }
-        let mut session = Self::new(connection, config, role, origin);
+        let mut session = Self::new(connection, config, role, origin.map(str::to_owned));
         session.prepare_control();
         session.prepare_progress(ownership.lane_id, config.other_lanes.is_some());
         session.sync().await?;
@@ -190,7 +186,7 @@ impl WriterSession {
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
             round_trip: None,
-            origin: origin.map(|origin| origin.replace('\'', "''")),
+            origin: origin.map(str::to_owned),
         })
     }
 
@@ -222,7 +218,7 @@ impl WriterSession {
 
     /// The name of the session's replication origin.
     pub fn origin(&self) -> Option<String> {
-        self.origin.as_ref().map(|name| name.replace("''", "'"))
+        self.origin.clone()
     }
 
     /// Queues the Parse of [`BEGIN`], [`PRUNE`] and [`COMMIT`].
@@ -306,12 +302,12 @@ impl WriterSession {
 
     /// Lets go of its origin and drops it. All that was committed with it is flushed.
     pub async fn drop_origin(&mut self) -> Result<(), Failure> {
-        let Some(origin) = &self.origin else {
+        let Some(origin) = self.origin.as_deref().map(literal) else {
             return Ok(());
         };
         let drop = format!(
             "SELECT pg_catalog.pg_replication_origin_session_reset(); \
-             SELECT pg_catalog.pg_replication_origin_drop('{origin}')"
+             SELECT pg_catalog.pg_replication_origin_drop({origin})"
         );
         self.query(&drop).await.map(|_| ())
     }

@@ -5,6 +5,8 @@ use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::error::StopKind;
 use walbraid_wire::{ConnectOptions, Sql, sql};
 
+use super::session::{APPLY_SETTINGS, TEXT_SETTINGS};
+
 /// Settings of the side session.
 const SETTINGS: &[(&str, &str)] = &[
     ("search_path", "pg_catalog"),
@@ -26,6 +28,27 @@ pub async fn open(options: &ConnectOptions, name: &str) -> Result<Sql, Failure> 
     let mut settings = SETTINGS.to_vec();
     settings.push(("application_name", name));
     open_with(options, &settings).await
+}
+
+/// Opens a session for copies or DDL. It writes as a worker does, but no timeout ends a statement.
+/// The settings in `own` take precedence.
+pub async fn open_writer(
+    options: &ConnectOptions,
+    name: &str,
+    own: &[(&str, &str)],
+) -> Result<Sql, Failure> {
+    let common = [
+        ("application_name", name),
+        ("statement_timeout", "0"),
+        ("lock_timeout", "0"),
+        ("standard_conforming_strings", "on"),
+    ];
+    let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS, &common].concat();
+    settings.retain(|(setting, _)| own.iter().all(|(other, _)| other != setting));
+    settings.extend(own);
+    let session = open_with(options, &settings).await?;
+    let _ = session.batch_execute(CHECK_CLIENT).await;
+    Ok(session)
 }
 
 /// Opens a session with other settings on the server that is written to. Its transactions take as

@@ -132,6 +132,12 @@ pub async fn clear(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> 
     Ok(())
 }
 
+/// Stores a mark in place of an existing one, which would keep its reason under [`insert`].
+pub async fn replace(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
+    clear(sql, stream, mark).await?;
+    insert(sql, stream, mark).await
+}
+
 /// The statement for a script that marks a table as migrated, if the stream is set up by then.
 pub fn build_migrated_sql(stream: &str, table: &TableName) -> String {
     let [stream, schema, name] = [stream, &table.schema, &table.name].map(quote::literal);

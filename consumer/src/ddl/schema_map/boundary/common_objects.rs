@@ -140,7 +140,7 @@ impl StreamBoundary {
             tables.extend(table.map(|table| TableName::new(schema, table)));
         }
         if !tables.is_empty() {
-            let writers = copies.read_writers(session, context).await?;
+            let writers = copies.read_writers(session).await?;
             let mut shared = writers
                 .list_replicated(&context.config.replication)
                 .into_iter();

@@ -3,10 +3,6 @@
 //! The copy's values are first read into the subscriber's types. Rows are then matched by a hash of
 //! their text, which needs no operator from outside `pg_catalog`.
 
-use std::pin::pin;
-
-use bytes::Bytes;
-use futures_util::SinkExt;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::sql::quote;
 use walbraid_schemas::text::escape::escape_copy_field;
@@ -17,7 +13,7 @@ use super::changes::{ChangeCursor, CopiedChanges};
 use super::decision::{RowMatch, RowTally};
 use super::writer::ChangeWriter;
 use crate::table_sync::loader::load::{TableLoad, delete_rows};
-use crate::table_sync::loader::plan::COPY_DATA_BYTES;
+use crate::table_sync::loader::plan::copy_in;
 use crate::table_sync::loader::sessions::redact;
 use crate::table_sync::loader::store::SyncRow;
 
@@ -123,7 +119,8 @@ impl RowComparer<'_> {
                 }
                 lines.push(b'\n');
             }
-            self.copy_lines("copied", lines.into()).await?;
+            let copy = "COPY pg_temp.copied FROM STDIN";
+            copy_in(self.session, copy, vec![lines.into()]).await?;
         }
         Ok(())
     }
@@ -148,7 +145,8 @@ impl RowComparer<'_> {
                 }
                 lines.push(b'\n');
             }
-            self.copy_lines("changed", lines.into()).await?;
+            let copy = "COPY pg_temp.changed FROM STDIN";
+            copy_in(self.session, copy, vec![lines.into()]).await?;
         }
         Ok(())
     }
@@ -170,21 +168,6 @@ impl RowComparer<'_> {
             "CREATE TEMPORARY TABLE {name} ON COMMIT DROP AS {select} WITH NO DATA"
         ))
         .await
-    }
-
-    async fn copy_lines(&self, table: &str, mut lines: Bytes) -> Result<(), Failure> {
-        let copy = format!("COPY pg_temp.{table} FROM STDIN");
-        let mut sink = pin!(
-            self.session
-                .copy_in::<_, Bytes>(&copy)
-                .await
-                .map_err(redact)?
-        );
-        while !lines.is_empty() {
-            let piece = lines.split_to(lines.len().min(COPY_DATA_BYTES));
-            sink.send(piece).await.map_err(redact)?;
-        }
-        sink.finish().await.map(drop).map_err(redact)
     }
 
     async fn run(&self, sql: &str) -> Result<(), Failure> {

@@ -4,7 +4,6 @@
 //! read again. The engine outlives such a pass, so it knows which failures it has met before.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,6 @@ use walbraid_apply::engine::{self, Engine, ParkedRecord};
 use walbraid_apply::protocol::action::{Action, Report};
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::retry_rule::Cause as RetryCause;
-use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Lsn, StopKind};
@@ -23,7 +21,6 @@ use walbraid_subscriber::database::session::WriterSession;
 use super::ReplayScope;
 use crate::table_sync::loader::parked::{ParkedChanges, ParkedCursor, ReplayContext};
 use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
-use crate::worker::loss::SessionErrorSlot;
 
 /// How much work the engine is given ahead, by its own measurement. More would prolong the turn.
 const AHEAD_US: u64 = 500_000;
@@ -80,20 +77,8 @@ impl<'a> ReplayPass<'a> {
         first: Vec<ParkedRecord>,
     ) -> Result<(WriterSession, PassEnd), Failure> {
         let (loader, conflicts) = (self.context.loader, ConflictInbox::default());
-        let config = WorkerConfig {
-            id: WorkerId(0),
-            stream: loader.stream.name.clone(),
-            ledger: None,
-            lane_id: 0,
-            role: WorkerRole::Replay,
-            on_missing: loader.config.apply.on_missing,
-            truncate_cascade: false,
-            answer_limit: loader.answer_limit(),
-            metrics: loader.metrics.clone(),
-            conflicts: conflicts.clone(),
-            loss: SessionErrorSlot::default(),
-            peers: Arc::default(),
-        };
+        let (config, metrics) = (&loader.config, &loader.metrics);
+        let config = WorkerConfig::alone(WorkerRole::Replay, config, metrics, &conflicts);
         // The engine's in-flight limits bound both channels.
         let (orders, inbox) = mpsc::unbounded_channel();
         let (reports, mut events) = mpsc::unbounded_channel();
