@@ -204,6 +204,9 @@ pub struct Member {
     pub listings: Vec<(u32, i64)>,
     /// A hash of the published operations, row filters and column lists.
     pub definition: i64,
+    /// The same without `publish_generated_columns`, if that is set and the table has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plain_definition: Option<i64>,
     /// The condition that the rows of [`Self::target`] must meet to be published, as SQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_filter: Option<String>,

@@ -156,7 +156,8 @@ impl<'a> InventoryComparison<'a> {
         } else {
             self.is_continuous(&was.routes, &now.routes)
         };
-        if was.definition != now.definition {
+        let plain = |one: &Member| one.plain_definition.unwrap_or(one.definition);
+        if was.definition != now.definition && plain(was) != plain(now) {
             let event = "got a different row filter, column list or publish option";
             self.add(now, &MarkCause::Redefined, event, None);
         } else if (now.columns.iter()).any(|one| was.excluded_columns.contains_key(&one.number)) {

@@ -38,6 +38,9 @@ impl CommandStamp {
     }
 }
 
+/// The bit of [`CatalogPublication::operations`] for `publish_generated_columns`.
+pub(super) const GENERATED_COLUMNS: i32 = 16;
+
 /// An ordinary or partitioned table.
 pub(super) struct CatalogTable {
     pub(super) oid: u32,
@@ -53,6 +56,7 @@ pub(super) struct CatalogTable {
     pub(super) is_original_partition: bool,
     pub(super) last_column: i16,
     pub(super) added_key: u32,
+    pub(super) has_generated: bool,
     /// The condition for its rows among those of its parent.
     pub(super) bounds: Option<String>,
     pub(super) created: CommandStamp,
@@ -324,6 +328,8 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
                      where k.conrelid = c.oid and k.contype = 'p' and (not k.xmin = a.xmin
                         or c.relreplident = 'f' and k.xmin = c.xmin
                             and k.cmin::text::int8 > c.cmin::text::int8)), 0) as added_key,
+                exists (select from pg_attribute g where g.attrelid = c.oid and g.attnum > 0
+                        and g.attgenerated = 's' offset 0) as has_generated,
                 case when c.relispartition then ({BOUNDS}) end as bounds
            from pg_class c
            join pg_namespace n on n.oid = c.relnamespace
@@ -350,6 +356,7 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             is_original_partition: row.try_get(9)?,
             last_column: row.try_get("relnatts")?,
             added_key: row.try_get("added_key")?,
+            has_generated: row.try_get("has_generated")?,
             bounds: row.try_get("bounds")?,
             created: CommandStamp::read(row, "created")?,
             altered: CommandStamp::read(row, "altered")?,

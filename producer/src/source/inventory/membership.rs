@@ -7,7 +7,8 @@ use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::inventory::{Member, MemberColumn, OmittedRemovals};
 
 use super::catalog::{
-    CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp, PublicationListing,
+    CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp, GENERATED_COLUMNS,
+    PublicationListing,
 };
 
 /// INSERT, UPDATE and DELETE: all that counts of a publication that names a table below the target.
@@ -48,9 +49,13 @@ pub(super) fn of(
     };
     (member.last_column, member.added_key) = (table.last_column, table.added_key);
     member.file = table.file;
-    member.definition = definition(&routes, target, lineage[target]);
+    let operations = join_operations(&routes, target);
+    let define = |operations| definition(&routes, target, lineage[target], operations);
+    member.definition = define(operations);
+    member.plain_definition = (operations & GENERATED_COLUMNS != 0 && !table.has_generated)
+        .then(|| define(operations & !GENERATED_COLUMNS));
     member.row_filter = join_filters(&routes, target, lineage[target]);
-    member.omitted = find_omitted(join_operations(&routes, target));
+    member.omitted = find_omitted(operations);
     member.bounds = join_bounds(&lineage[..target]);
     member.columns = published_columns(&routes, target, table);
     let step =
@@ -169,8 +174,12 @@ fn routes<'a>(
 }
 
 /// Operations and row filters are combined with OR, so one route without a filter disables all.
-fn definition(routes: &[MembershipPath<'_>], level: usize, target: &CatalogTable) -> i64 {
-    let operations = join_operations(routes, level);
+fn definition(
+    routes: &[MembershipPath<'_>],
+    level: usize,
+    target: &CatalogTable,
+    operations: i32,
+) -> i64 {
     let listings = list_listings(routes, level, target);
     let filters: Option<BTreeSet<&str>> =
         listings.clone().map(|one| one?.filter.as_deref()).collect();

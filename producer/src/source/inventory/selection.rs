@@ -8,11 +8,11 @@ use std::iter::successors;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::{Error, Sql};
 
-use super::catalog::{CatalogPublication, CatalogSnapshot, CatalogTable, PublicationListing};
+use super::catalog::{
+    CatalogPublication, CatalogSnapshot, CatalogTable, GENERATED_COLUMNS, PublicationListing,
+};
 use super::membership;
 use crate::config::Publisher;
-
-const GENERATED_COLUMNS: i32 = 16;
 
 /// What the publications select from one table.
 pub(crate) struct TableSelection {

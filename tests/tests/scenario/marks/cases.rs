@@ -205,6 +205,13 @@ pub(super) const CASES: &[Case] = &[
         marks: "a:redefined",
     },
     Case {
+        name: "generated_columns",
+        before: "ALTER TABLE a ADD g int GENERATED ALWAYS AS (id) STORED;
+                 CREATE PUBLICATION @ FOR TABLE a, b",
+        steps: &["ALTER PUBLICATION @ SET (publish_generated_columns = stored)"],
+        marks: "a:redefined",
+    },
+    Case {
         name: "operations",
         before: "CREATE PUBLICATION @ FOR TABLE a",
         steps: &["ALTER PUBLICATION @ SET (publish = 'insert')"],

@@ -110,8 +110,9 @@ fn describe_remedy(obstacle: Option<&str>) -> &'static str {
              publications. "
         }
         Some("stored column") => {
-            "FULL would make their updates fail, so first set publish_generated_columns = stored \
-             in all their publications. "
+            "FULL would make their updates fail, so first run ALTER PUBLICATION ... SET \
+             (publish_generated_columns = stored) for all their publications, also those of other \
+             streams. "
         }
         Some("virtual column") => {
             "FULL would make their updates fail, so first replace their virtual generated columns. "
