@@ -46,7 +46,9 @@ pub enum RowRemoval {
     Written,
     /// The last event is a delete, or deletes give no events.
     Needless,
-    /// The last event is another export's, or does not identify the row in the present schema.
+    /// The last event is another export's.
+    Foreign,
+    /// The last event does not identify the row in the present schema.
     Unreadable,
 }
 
@@ -61,6 +63,8 @@ pub struct RemovalEncoder {
     key_suffix: Vec<u8>,
     /// The encoded `source.name` of this export's events.
     prefix: Vec<u8>,
+    /// Their encoded `source.db`, if that has always been the same.
+    database: Option<Vec<u8>>,
     /// The owner of a key that has the table's form and suffix.
     owner: KeyOwner,
     /// The types of the keys in JSON without schemas.
@@ -71,8 +75,9 @@ pub struct RemovalEncoder {
 }
 
 impl RemovalEncoder {
-    /// `encoder` must have its schema ids and the forms of its keys.
-    pub fn new(encoder: TableEncoder, settings: &EventSettings) -> Self {
+    /// `encoder` must have its schema ids and the forms of its keys. `has_moved` says that earlier
+    /// events may have come from a database with another name.
+    pub fn new(encoder: TableEncoder, settings: &EventSettings, has_moved: bool) -> Self {
         let table = &encoder.table;
         let is_routed = settings.find_route(&table.schema, &table.name).is_some();
         let mut key_suffix = Vec::new();
@@ -87,12 +92,15 @@ impl RemovalEncoder {
                 writer.end_struct();
             }
         }
-        let mut prefix = Vec::new();
-        let mut writer = ValueWriter {
-            syntax: settings.format.into(),
-            out: &mut prefix,
+        let encode = |text: &str| {
+            let (syntax, mut out) = (settings.format.into(), Vec::new());
+            ValueWriter {
+                syntax,
+                out: &mut out,
+            }
+            .write_string(text.as_bytes());
+            out
         };
-        writer.write_string(settings.topic_prefix.as_bytes());
         let names_table = match settings.route_keys {
             RouteKeys::Extended => true,
             RouteKeys::Renamed => false,
@@ -116,7 +124,8 @@ impl RemovalEncoder {
             avro_schemas: HashMap::new(),
             json_schemas: HashMap::new(),
             key_suffix,
-            prefix,
+            prefix: encode(&settings.topic_prefix),
+            database: (!has_moved).then(|| encode(&encoder.source.database)),
             owner: if settings.has_shared_topic(&table.schema, &table.name) && !names_table {
                 KeyOwner::AnyTable
             } else if is_routed
@@ -231,10 +240,13 @@ impl RemovalEncoder {
             let block = fields.iter().find(|one| one.name == "source")?.value?;
             let block =
                 self.split_struct(earlier.and_then(|one| one.find_field("source")), block)?;
-            // Another database's export can be routed to the same topic.
-            block
-                .iter()
-                .find(|one| one.name == "name" && one.value == Some(&self.prefix))?;
+            // Another database's export can have the same prefix, or be routed to the same topic.
+            let has = |name: &str, own: &[u8]| {
+                (block.iter()).any(|one| one.name == name && one.value == Some(own))
+            };
+            if !has("name", &self.prefix) || !self.database.iter().all(|own| has("db", own)) {
+                return Some(RowRemoval::Foreign);
+            }
             earlier = earlier.and_then(|envelope| envelope.find_field("after"));
             present = present.find_field("after")?;
             fields = self.split_struct(earlier, after)?;

@@ -36,7 +36,7 @@ fn prepare(earlier: &TableCase, text: &str, now: &TableCase, format: EventFormat
         .encode(RowChange::Insert { new }, &example_source(), None, &mut out)
         .unwrap();
     let settings = now.clone().with_settings(|s| s.format = format).settings;
-    let mut encoder = RemovalEncoder::new(build_encoder(now, format), &settings);
+    let mut encoder = RemovalEncoder::new(build_encoder(now, format), &settings, false);
     encoder.add_schema(8, first.value_schema());
     let event = out.iter().next().unwrap();
     RemovalCase {
@@ -166,9 +166,12 @@ fn a_renamed_topic_is_repaired_except_for_the_events_of_another_export() {
         s.has_json_schemas = false;
     });
     let other = own.clone().with_settings(|s| s.topic_prefix.insert(0, 'x'));
+    let mut shard = own.clone();
+    shard.facts["database"] = "shard".into();
     for (writer, expected) in [
         (&own, RowRemoval::Written),
-        (&other, RowRemoval::Unreadable),
+        (&other, RowRemoval::Foreign),
+        (&shard, RowRemoval::Foreign),
     ] {
         let mut case = prepare(writer, "a", &own, EventFormat::Json);
         assert_eq!(case.encoder.find_owner(&case.key), KeyOwner::Table);

@@ -75,7 +75,11 @@ impl SweptTable {
         Self {
             id: copy.copy.id,
             topic: encoder.topic().to_owned(),
-            encoder: RemovalEncoder::new(encoder, &config.events),
+            encoder: RemovalEncoder::new(
+                encoder,
+                &config.events,
+                writer.state.predecessor.is_some(),
+            ),
             is_keyed,
             source,
             offsets,
@@ -174,7 +178,9 @@ impl SweptTable {
                 writer.output.write_events(&self.topic, events).await?;
             }
             (KeyOwner::AnyTable, _) => self.note_kept_record(record, RewindCause::SharedTopic),
-            (KeyOwner::AnyExport, _) => self.note_kept_record(record, RewindCause::OtherWriter),
+            (KeyOwner::AnyExport, _) | (_, RowRemoval::Foreign) => {
+                self.note_kept_record(record, RewindCause::OtherWriter);
+            }
             _ => self.note_kept_record(record, RewindCause::OtherKeys),
         }
         Ok(())
