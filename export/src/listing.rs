@@ -19,6 +19,7 @@ mod repair;
 mod root_exclusions;
 #[cfg(test)]
 mod tests;
+mod uncovered;
 
 use std::collections::BTreeSet;
 
@@ -48,6 +49,7 @@ pub(crate) use self::renames::{note_alias, settle_renames};
 use self::repair::TableRepair;
 use self::root_exclusions::note_root_exclusions;
 pub(crate) use self::root_exclusions::trace_root_exclusions;
+use self::uncovered::follow_uncovered_columns;
 use crate::config::ExportConfig;
 use crate::state::{CopyState, ExportRequest, ExportState, TableListing};
 
@@ -133,6 +135,7 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
         );
     }
     state.set_inventory(new);
+    follow_uncovered_columns(state, config);
     settle_renames(state);
     settle_unlisted(state, config);
 }

@@ -29,6 +29,8 @@ pub(super) enum ColumnChange<'a> {
     Rewritten,
     /// A label of its enum was renamed, or its composite type has other attributes.
     Relabeled,
+    /// Its mask or filter was removed.
+    Uncovered,
 }
 
 /// Applies what happened to tables up to `lsn` to the state.
@@ -230,6 +232,9 @@ impl TableRepair<'_> {
             }
             ColumnChange::Rewritten => {
                 format!("a migration may have changed the values of its column \"{name}\"")
+            }
+            ColumnChange::Uncovered => {
+                format!("its column \"{name}\" is no longer masked or excluded")
             }
             ColumnChange::Relabeled => {
                 format!("the enum or composite type of its column \"{name}\" was changed")

@@ -1,5 +1,6 @@
 //! Tests the choice between new rows and a mark.
 
+use walbraid_debezium::{ColumnMask, MaskKind};
 use walbraid_schemas::Lsn;
 
 use super::Decision::{self, Deferred, Mark, Nothing, Rows, RowsAndMark};
@@ -133,4 +134,34 @@ fn a_renamed_key_column_is_still_the_key() {
     assert_eq!(export.read_decision("t"), Rows);
     begin_repair(&mut export).follow_column(&table, "no", ColumnChange::Rewritten);
     assert_eq!(export.read_decision("t"), RowsAndMark);
+}
+
+#[test]
+fn a_table_is_exported_again_once_a_column_is_no_longer_hidden() {
+    // The recorded name of column 2, which is now `v`, and the remaining pattern.
+    for (recorded, pattern, expected) in [
+        ("v", "public.t.v", Nothing),
+        ("v", "public.t.other", Rows),
+        ("former", "public.t.former", Nothing),
+        ("former", "public.t.v", Nothing),
+        ("former", "public.t.other", Rows),
+    ] {
+        for is_mask in [false, true] {
+            let (mut export, columns) = (TestExport::with_table(), parse_pattern(pattern));
+            if is_mask {
+                export.change_table().masked_columns = vec![(OID, 2, recorded.to_owned())];
+                let kind = MaskKind::Hash;
+                export.config.events.masks.columns = vec![ColumnMask { columns, kind }];
+            } else {
+                let excluded = (OID, 2, name_table("t"), recorded.to_owned());
+                export.change_table().excluded_columns = vec![excluded];
+                export.config.events.exclude_columns = vec![columns];
+            }
+            export.follow_members(vec![build_member(OID, "t")]);
+            assert_eq!(export.read_decision("t"), expected, "{recorded} {pattern}");
+            export.change_table().copy = None;
+            export.follow_members(vec![build_member(OID, "t")]);
+            assert_eq!(export.read_decision("t"), Nothing);
+        }
+    }
 }
