@@ -22,8 +22,8 @@ pub struct InitArgs {
     /// complete. Separate several goals with commas
     #[arg(long = "goal", value_enum, value_name = "GOAL", value_delimiter = ',')]
     pub goals: Vec<StreamGoal>,
-    /// Configures an export like this Debezium connector, given as Kafka Connect's JSON or as a
-    /// properties file. It implies the goal "export"
+    /// Configures an export like this Debezium connector, given as a file of Kafka Connect, Strimzi
+    /// or Debezium Server. It implies the goal "export"
     #[arg(long, value_name = "FILE", conflicts_with_all = ["print_sql", "print_kafka"])]
     pub from_debezium: Option<PathBuf>,
     /// The keys that follow from that connector and the other options.

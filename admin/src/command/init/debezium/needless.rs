@@ -114,6 +114,10 @@ const BLOCKERS: &[[&str; 2]] = &[
         "notification.*",
         "the export reports its progress only in its status and metrics",
     ],
+    [
+        "%*",
+        "it belongs to a Quarkus profile. If you run that profile, remove only the prefix",
+    ],
     ["*", "walbraid does not know this property"],
 ];
 
