@@ -122,6 +122,35 @@ impl ExportConfig {
         })?;
         Some(format!("the values of column \"{name}\""))
     }
+
+    /// Fails if these settings too hide the table or a column only because of another name. No copy
+    /// could then bring what the producer has withheld.
+    pub(crate) fn check_aliases(&self, table: &Table, facts: &TableFacts) -> Result<(), Stop> {
+        let name = TableName::new(&table.schema, &table.name);
+        let refuse = |what: &str, alias: String| {
+            let message = format!("cannot export {what}table {name}, which is hidden as {alias}");
+            let hint = "Add a pattern for the present name, or remove the one for the other name. \
+                        Then restart the producer and the exporter.";
+            Err(Stop::new(StopKind::SubscriberShape, message).hint(hint))
+        };
+        let aliases = &facts.hidden_as;
+        if let Some(alias) = aliases.table.as_ref().filter(|one| self.guards_table(one)) {
+            return refuse("", alias.name().to_string());
+        }
+        let key = self.list_key_columns(table, facts);
+        for (column, alias) in &aliases.columns {
+            let own = ColumnName {
+                table: name.clone(),
+                name: column.clone(),
+            };
+            let is_hidden = |by| self.hide_column(&own, by, key.contains(column)).is_some();
+            if is_hidden(alias) && !is_hidden(&own) {
+                let alias = format!("{}.{}", alias.table, alias.name);
+                return refuse(&format!("column \"{column}\" of "), alias);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The error for a copy that lacks `what`, although it was requested with the present settings.

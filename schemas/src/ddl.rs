@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use self::access::{AccessChange, AccessRules, ObjectPart, RoleGrant, RuleChange};
 pub(crate) use self::coverage::PublicationCoverage;
 pub use self::coverage::PublicationMove;
+pub use self::exclusion::SourceColumn;
 use crate::envelope::{Change, LinkKind, Part};
 use crate::error::{Stop, StopKind};
 use crate::inventory::TableName;
@@ -96,6 +97,9 @@ pub struct ChangeSubject {
     /// The OIDs of the tables that it inherits from. They do not reach the topic.
     #[serde(skip_serializing)]
     pub parents: Vec<u32>,
+    /// For a view or routine, the tables and columns that it reads. They do not reach the topic.
+    #[serde(skip_serializing)]
+    pub sources: Vec<SourceColumn>,
     /// The columns that the stream lacks, whatever its publications say.
     #[serde(skip)]
     pub(crate) excluded_columns: Vec<String>,
@@ -190,6 +194,9 @@ pub struct ObjectRename {
     pub to: String,
     /// It is renamed together with its counterpart in a parent table.
     pub is_implied: bool,
+    /// For a column, those that are generated from it. They do not reach the topic.
+    #[serde(skip_serializing)]
+    pub derived: Vec<String>,
 }
 
 /// Why an object is described.
@@ -242,6 +249,9 @@ pub struct ObjectDescription {
     /// For a policy, the publications of each other table that it reads. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
     pub reads: Vec<Vec<PublicationCoverage>>,
+    /// For a generated column, the numbers that its expression uses. They do not reach the topic.
+    #[serde(skip_serializing)]
+    pub sources: Vec<i16>,
 }
 
 /// The content of a table after a rewrite.

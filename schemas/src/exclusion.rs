@@ -15,45 +15,17 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 pub use self::ledger::{ColumnOutline, ExclusionLedger, TableOutline, TableRecord};
 use crate::error::Stop;
 use crate::sql::object_name::TableName;
 use crate::sql::pattern::Pattern;
+pub use crate::table::aliases::{ColumnName, HidingAliases, TableAlias};
 use crate::table::facts::{HiddenForm, TableFacts};
 use crate::table::{Carrier, Table};
 
 /// The prefix of a logical message that stands for one that the export does not select. Its content
 /// is that message's prefix.
 pub const WITHHELD_MESSAGE_PREFIX: &str = "walbraid.withheld";
-
-/// A column's name together with its table's.
-#[derive(Clone, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-pub struct ColumnName {
-    /// The table.
-    pub table: TableName,
-    /// The unquoted column.
-    pub name: String,
-}
-
-/// A name under which a rule can match a table.
-#[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TableAlias {
-    /// The table has had it.
-    Own(TableName),
-    /// It is or was that of an ancestor.
-    Inherited(TableName),
-}
-
-impl TableAlias {
-    /// The name, whoever has had it.
-    pub fn name(&self) -> &TableName {
-        let (Self::Own(name) | Self::Inherited(name)) = self;
-        name
-    }
-}
 
 /// The filters and masks of an export that is its stream's only reader.
 pub trait ExportFilter: Debug + Send + Sync {
@@ -109,7 +81,7 @@ impl ExclusionRules {
         patterns.any(|one| one.matches_table(&table.schema, &table.name))
     }
 
-    fn excludes_column(&self, ColumnName { table, name }: &ColumnName) -> bool {
+    pub(crate) fn excludes_column(&self, ColumnName { table, name }: &ColumnName) -> bool {
         let mut patterns = self.columns.iter();
         patterns.any(|one| one.matches_column(&table.schema, &table.name, name))
     }
@@ -155,6 +127,8 @@ pub struct TableVerdict {
     pub fate: TableFate,
     /// Its hidden columns, by their names in that definition.
     pub columns: BTreeMap<String, ColumnFate>,
+    /// The other names that have led to it.
+    pub aliases: HidingAliases,
 }
 
 impl TableVerdict {
@@ -180,6 +154,7 @@ impl TableVerdict {
     /// Tells the export what was done, and removes the defaults of the hidden columns.
     pub fn describe_in(&self, facts: &mut TableFacts) {
         facts.is_withheld = self.fate == TableFate::Withheld;
+        facts.hidden_as.clone_from(&self.aliases);
         for (name, fate) in &self.columns {
             if let ColumnFate::Hidden(form) = fate {
                 facts.hidden.insert(name.clone(), form.clone());

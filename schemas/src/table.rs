@@ -8,6 +8,7 @@
 //! `from_avro` restores the table exactly. The schema, not a consumer's catalog, records each
 //! column's PostgreSQL type name, type modifier, key flag and position.
 
+pub(crate) mod aliases;
 mod avro;
 pub mod facts;
 pub(crate) mod value;

@@ -97,7 +97,7 @@ pub(crate) async fn list_partial(
         let why = if table.is_some_and(|table| table.is_filtered) {
             "it has a row filter".to_owned()
         } else if table.is_some_and(|table| !table.unpublished_columns.is_empty()) {
-            "it has a column list".to_owned()
+            "a column list or an exclusion leaves columns out".to_owned()
         } else if !one.is_mirrored() {
             "its publication omits INSERT, UPDATE or DELETE".to_owned()
         } else if let Some(writer) = writers

@@ -20,7 +20,12 @@ pub(crate) fn check_withheld(
     facts: &TableFacts,
 ) -> Result<(), Stop> {
     config.check_patterns((table, facts))?;
-    follow_hidden_columns(state, config, (table, facts))
+    follow_hidden_columns(state, config, (table, facts))?;
+    // The names of a table that has gone may be guesses.
+    if facts.is_known {
+        config.check_aliases(table, facts)?;
+    }
+    Ok(())
 }
 
 /// Fails if a column is exported in clear although its earlier name is still masked or excluded.

@@ -3,6 +3,8 @@
 //! An excluded table or column is left to [`SchemaChange::restrict`], as one that is not published.
 //! An export still needs to know what happened to the names of what it hides, so those stay.
 
+use serde::Deserialize;
+
 use super::{ChangeSubject, ObjectDescription, ObjectDrop, SchemaChange};
 use crate::exclusion::{ColumnName, ExclusionLedger, ExclusionRules, TableFate, TableVerdict};
 use crate::inventory::TableName;
@@ -12,6 +14,14 @@ const RELATIONS: u32 = 1259;
 
 /// The properties from which the export learns a column's origin.
 const KEPT_PROPERTIES: [&str; 3] = ["generated", "position", "unquoted"];
+
+/// A column that a view or routine reads.
+#[derive(Clone, Debug, Deserialize, PartialEq)]
+pub struct SourceColumn {
+    table: u32,
+    /// It is 0 for the table as a whole.
+    number: i16,
+}
 
 impl SchemaChange {
     /// Records the names that the command has given, and applies the rules.
@@ -24,6 +34,7 @@ impl SchemaChange {
             subject.record_names(rules, ledger);
         }
         for subject in &mut self.subjects {
+            subject.exclude_reader(rules, ledger);
             for object in &mut subject.objects {
                 if object.needs_excluded(rules, ledger) {
                     // No publication covers what it reads.
@@ -37,16 +48,18 @@ impl SchemaChange {
                     &subject.table_name(),
                     &subject.list_columns(),
                 );
-                subject.exclude(&verdict);
-                subject.redact(&verdict);
+                if !subject.drop_if_renamed(rules, ledger) {
+                    subject.exclude(&verdict);
+                    subject.drop_renamed_columns(rules);
+                    subject.redact(&verdict);
+                }
             }
         }
-        for access in self
-            .access
-            .iter_mut()
-            .flatten()
-            .filter(|one| one.subject.is_table())
-        {
+        for access in self.access.iter_mut().flatten() {
+            access.subject.exclude_reader(rules, ledger);
+            if !access.subject.is_table() {
+                continue;
+            }
             let rules_of_parts = access.rules.iter().map(|one| &one.part);
             let parts = rules_of_parts.chain(access.comments.iter().map(|one| &one.part));
             let names = Vec::from_iter(parts.flatten().map(|part| part.name.as_str()));
@@ -94,6 +107,41 @@ impl ChangeSubject {
                 );
             }
         }
+        for object in self.objects.iter().filter(|one| !one.sources.is_empty()) {
+            let (_, _, number) = object.address;
+            if let (Some(name), Ok(number)) = (object.notes.get("unquoted"), number.try_into()) {
+                ledger.follow_sources(self.oid, number, name, &object.sources);
+            }
+        }
+    }
+
+    /// A table that takes its first excluded name is dropped, so that another can take the former.
+    fn drop_if_renamed(&mut self, rules: &ExclusionRules, ledger: &ExclusionLedger) -> bool {
+        let mut renames = self.renames.iter();
+        let former = renames.find_map(|one| Some(TableName::new(one.schema.as_ref()?, &one.from)));
+        let is_first = ledger.list_excluded_names(rules, self.oid) == [&self.table_name()];
+        let Some(former) = former.filter(|one| is_first && *one != self.table_name()) else {
+            return false;
+        };
+        (self.schema, self.name) = (former.schema, former.name);
+        self.coverage.clone_from(&self.former_coverage);
+        (self.objects, self.renames, self.checksum) = (Vec::new(), Vec::new(), None);
+        self.drops = vec![ObjectDrop {
+            kind: self.kind.clone(),
+            ..ObjectDrop::default()
+        }];
+        true
+    }
+
+    /// Leaves out a view or routine that reads something excluded. An export needs none at all.
+    fn exclude_reader(&mut self, rules: &ExclusionRules, ledger: &ExclusionLedger) {
+        let is_hidden = |one: &SourceColumn| {
+            rules.export.is_some() || ledger.is_excluded(rules, one.table, one.number)
+        };
+        if self.sources.iter().any(is_hidden) {
+            self.coverage.clear();
+            self.former_coverage.clear();
+        }
     }
 
     /// Every name in the subject that can be a column's.
@@ -124,15 +172,26 @@ impl ChangeSubject {
             .into_iter()
             .cloned()
             .collect();
-        // A column that takes an excluded name leaves the stream.
+    }
+
+    /// A column that takes an excluded name is dropped, after those that are generated from it.
+    fn drop_renamed_columns(&mut self, rules: &ExclusionRules) {
+        let table = self.table_name();
+        let is_excluded = |name: &String| {
+            let (table, name) = (table.clone(), name.clone());
+            rules.excludes_column(&ColumnName { table, name })
+        };
         for rename in self.renames.iter().filter(|one| one.kind == "COLUMN") {
-            if verdict.excludes_column(&rename.to) && !verdict.excludes_column(&rename.from) {
-                self.drops.push(ObjectDrop {
-                    kind: rename.kind.clone(),
-                    part: Some(rename.from.clone()),
-                    identity: None,
-                    is_implied: rename.is_implied,
-                });
+            if is_excluded(&rename.to) && !is_excluded(&rename.from) {
+                for name in rename.derived.iter().chain([&rename.from]) {
+                    self.excluded_columns.retain(|one| one != name);
+                    self.drops.push(ObjectDrop {
+                        kind: rename.kind.clone(),
+                        part: Some(name.clone()),
+                        identity: None,
+                        is_implied: rename.is_implied,
+                    });
+                }
             }
         }
     }

@@ -81,6 +81,10 @@ impl TableRecord {
         }
     }
 
+    fn inherit_aliases(&mut self, number: i16, sources: &[i16]) {
+        self.add_aliases(number, self.list_aliases(sources.iter().copied()));
+    }
+
     fn add_name(&mut self, number: i16, name: &str) {
         self.layout
             .entry(number)
@@ -186,8 +190,8 @@ impl ExclusionLedger {
                 }
             }
             for column in &table.columns {
-                let sources = record.list_aliases(column.sources.iter().flatten().copied());
-                record.add_aliases(column.number, sources);
+                record
+                    .inherit_aliases(column.number, column.sources.as_deref().unwrap_or_default());
             }
         });
     }
@@ -225,6 +229,15 @@ impl ExclusionLedger {
             }
             note_column(record, rules, &column.table, number, &column.name);
             record.add_aliases(number, inherited);
+        });
+    }
+
+    /// Records that a generated column uses these numbers.
+    pub fn follow_sources(&mut self, oid: u32, number: i16, name: &str, sources: &[i16]) {
+        self.change_record(oid, |record| {
+            // The table may have had no record when the column was followed.
+            record.add_name(number, name);
+            record.inherit_aliases(number, sources);
         });
     }
 
@@ -274,12 +287,25 @@ impl ExclusionLedger {
         )
     }
 
+    /// The names under which a rule of the publisher excludes the table with this OID.
+    pub fn list_excluded_names(&self, rules: &ExclusionRules, oid: u32) -> Vec<&TableName> {
+        let aliases = self
+            .records
+            .get(&oid)
+            .into_iter()
+            .flat_map(|one| &one.aliases);
+        let names = aliases.map(TableAlias::name);
+        names.filter(|name| rules.excludes_table(name)).collect()
+    }
+
     /// Whether a rule of the publisher excludes the table with this OID, or one of its numbers.
     pub fn is_excluded(&self, rules: &ExclusionRules, oid: u32, number: i16) -> bool {
-        self.records.get(&oid).is_some_and(|record| {
-            (record.aliases.iter()).any(|alias| rules.excludes_table(alias.name()))
-                || (record.list_aliases([number]).iter()).any(|alias| rules.excludes_column(alias))
-        })
+        let aliases = self.records.get(&oid).map(|one| one.list_aliases([number]));
+        !self.list_excluded_names(rules, oid).is_empty()
+            || aliases
+                .iter()
+                .flatten()
+                .any(|alias| rules.excludes_column(alias))
     }
 
     /// Judges the table of a change, and records its names. `outline` has been followed, and is
@@ -422,16 +448,17 @@ fn judge<'a>(
         return verdict;
     }
     let export = rules.export.as_deref();
-    if export.is_some_and(|one| {
-        !one.includes_table(table) || aliases().any(|alias| one.guards_table(alias))
-    }) {
+    let guarded = export.and_then(|one| aliases().find(|alias| one.guards_table(alias)));
+    if guarded.is_some() || export.is_some_and(|one| !one.includes_table(table)) {
         verdict.fate = TableFate::Withheld;
+        verdict.aliases.table = guarded.cloned();
     }
     for (name, numbers) in columns {
         let own = ColumnName {
             table: table.clone(),
             name: name.to_owned(),
         };
+        let is_certain = numbers.len() == 1;
         let others = record
             .map(|one| one.list_aliases(numbers))
             .unwrap_or_default();
@@ -440,9 +467,12 @@ fn judge<'a>(
             Some(ColumnFate::Excluded)
         } else {
             let is_key = key.contains(&own.name);
-            let form =
-                export.and_then(|one| names.find_map(|alias| one.hide_column(&own, alias, is_key)));
-            form.map(ColumnFate::Hidden)
+            let hide = |alias: &ColumnName| export?.hide_column(&own, alias, is_key);
+            let cause = names.find(|alias| hide(alias).is_some());
+            if let Some(alias) = cause.filter(|alias| is_certain && **alias != own) {
+                (verdict.aliases.columns).insert(own.name.clone(), alias.clone());
+            }
+            cause.and_then(hide).map(ColumnFate::Hidden)
         };
         verdict
             .columns

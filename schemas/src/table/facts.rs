@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Carrier;
+use super::aliases::HidingAliases;
 
 /// Reads the facts of the tables whose OIDs are in `$1`, as rows of an `oid` and a JSON `text`.
 ///
@@ -71,6 +72,9 @@ pub struct TableFacts {
     /// What the producer has done to the values of columns, for an export's filters and masks.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub hidden: BTreeMap<String, HiddenForm>,
+    /// The other names because of which the producer has withheld the rows or columns.
+    #[serde(skip_serializing_if = "HidingAliases::is_empty")]
+    pub hidden_as: HidingAliases,
 }
 
 /// The form in which the stream has a column whose values it must not show.

@@ -42,8 +42,8 @@ fn configure_whole_replica(bed: &Bed) -> Config {
 fn configure_replica(bed: &Bed) -> Config {
     let mut config = configure_whole_replica(bed);
     config
-        .text("publisher", "exclude_tables", "public.logins")
-        .text("publisher", "exclude_columns", "public.orders.card");
+        .text("publisher", "exclude_tables", "public.logins,public.old_*")
+        .text("publisher", "exclude_columns", "public.*.card");
     config
 }
 
@@ -69,24 +69,52 @@ async fn excluded_data_stays_on_the_publisher_while_the_application_migrates() {
         "ALTER TABLE logins RENAME TO accounts; INSERT INTO accounts (password) VALUES ('secret')",
         "ALTER TABLE orders ADD account int REFERENCES accounts; UPDATE orders SET account = 1",
         "CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)",
+        "ALTER TABLE orders ADD tail text GENERATED ALWAYS AS (pan || 'secret 7') STORED;
+         CREATE INDEX ON orders (tail)",
+        "CREATE VIEW paid AS SELECT id FROM orders WHERE pan <> 'secret 8';
+         CREATE MATERIALIZED VIEW outer_view AS TABLE paid; CREATE INDEX ON outer_view (id);
+         CREATE VIEW users AS SELECT count(*) FROM accounts;
+         CREATE VIEW notes AS SELECT note FROM orders;
+         CREATE FUNCTION count_paid() RETURNS bigint RETURN (SELECT count(*) FROM paid)",
+        "COMMENT ON VIEW paid IS 'secret 9'; GRANT SELECT ON paid TO PUBLIC",
+        "ALTER VIEW paid RENAME TO settled; DROP VIEW users",
+        "CREATE TABLE gifts (id int PRIMARY KEY,
+             short text GENERATED ALWAYS AS (card || 'secret') STORED, card text);
+         INSERT INTO gifts (id, card) VALUES (1, 'secret')",
+        "CREATE TABLE coupons (
+             id int PRIMARY KEY, code text, short text GENERATED ALWAYS AS (left(code, 6)) STORED);
+         CREATE VIEW codes AS SELECT code FROM coupons",
+        "ALTER TABLE coupons RENAME code TO card; INSERT INTO coupons VALUES (1, 'secret')",
+        "ALTER TABLE later RENAME TO old_later; ALTER INDEX later_pkey RENAME TO old_later_pkey;
+         CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (2)",
     ] {
         publisher.run(sql).await;
     }
     pipeline.catch_up().await;
     let rows = "SELECT string_agg(t::text, ' ' ORDER BY id) FROM orders t";
     assert_eq!(subscriber.value(rows).await, "(1,plain,1) (2,plain,1)");
-    let tables = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_tables
-        WHERE schemaname = 'public'";
-    assert_eq!(subscriber.value(tables).await, "later orders");
+    let columns = "SELECT string_agg(table_name || '.' || column_name, ' ' ORDER BY table_name)
+        FROM information_schema.columns WHERE table_schema = 'public' AND table_name <> 'orders'";
+    assert_eq!(
+        subscriber.value(columns).await,
+        "coupons.id gifts.id later.id notes.note"
+    );
     let excluded = json!([
         "public.accounts",
+        "public.coupons.card",
+        "public.coupons.short",
+        "public.gifts.card",
+        "public.gifts.short",
+        "public.old_later",
         "public.orders.pan",
+        "public.orders.tail",
         "public.orders.upper_card"
     ]);
     assert_eq!(read_status(&pipeline).await["excluded"], excluded);
     pipeline.run(&["check"]).await.expect(0);
     pipeline.run(&["schema", "diff"]).await.expect(0);
-    pipeline.run(&["verify"]).await.expect(0);
+    let verified = pipeline.run(&["verify"]).await.expect(0);
+    assert!(!(verified.stdout + &verified.stderr).contains("not compared"));
     let rehearsal = pipeline.run(&["cutover", "--check"]).await;
     let report = rehearsal.stdout + &rehearsal.stderr;
     assert_has(
@@ -170,6 +198,39 @@ mod long {
             refusal.stderr
         );
         assert!(!bed.topic.exists().await);
+    }
+
+    #[tokio::test]
+    async fn an_export_stops_at_a_hidden_name_that_no_catalog_has_shown_and_loses_nothing() {
+        let bed = Bed::new().await;
+        create_tables(&bed).await;
+        let mut config = alone(&bed);
+        config
+            .keep_export_defaults()
+            .text("export", "exclude_columns", "public.*.pin*");
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let mut exporter = Process::start(&pipeline.config, &["export"]);
+        pipeline.catch_up().await;
+        let migration = "CREATE TABLE cards (id int PRIMARY KEY, pin text);
+            INSERT INTO cards VALUES (1, 'a'); ALTER TABLE cards RENAME pin TO code;
+            INSERT INTO cards VALUES (2, 'b')";
+        bed.publisher().await.run(migration).await;
+        let refusal = || event("export_stopped").with("of table public.cards, which is hidden");
+        exporter
+            .expect_in_log(refusal())
+            .wait_for_log(refusal())
+            .await;
+        exporter.kill().await;
+
+        bed.write(alone(&bed).keep_export_defaults(), "walbraid");
+        pipeline.restart_producer().await;
+        let mut exporter = Process::start(&pipeline.config, &["export"]);
+        exporter.expect_in_log(event("export_incomplete"));
+        pipeline.catch_up().await;
+        assert_adds_up(&bed, &["cards"]).await;
+        exporter.terminate().await;
+        pipeline.terminate().await;
     }
 
     #[tokio::test]

@@ -37,8 +37,8 @@ pub(super) async fn find_obstacles(
     let excluded = announce_exclusions(config, publisher).await?;
     for name in &excluded {
         let text = format!(
-            "the data of {name} is excluded from the stream, so the subscriber lacks it. Remove \
-             the pattern and restart the producer, which copies it, or accept this."
+            "the data of {name} is excluded from the stream, so the subscriber lacks it. End the \
+             exclusion (see `walbraid help exclusions`), or accept this."
         );
         found.push(CutoverObstacle::new(ObstacleKind::Rows, name.clone(), text));
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use futures_util::future::try_join_all;
 use tokio_postgres::{Row, Statement};
 use walbraid_catalog::SchemaTranslator;
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::inventory::{EXCLUSIONS, TableName};
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::sql::quote;
 use walbraid_schemas::sql::work_table::is_work_table;
@@ -37,6 +37,7 @@ SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, 
        (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
         WHERE adrelid = c.oid AND adnum = a.attnum AND a.attgenerated = 's') AS expression,
        has_column_privilege(c.oid, a.attnum, 'SELECT') AS readable,
+       ({exclusions} -> c.oid::text ? a.attname) IS TRUE AS is_excluded,
        (SELECT min(rulename::text) FROM pg_rewrite
         WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R')) AS rule,
        a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
@@ -128,7 +129,7 @@ impl<'a> TablePlanner<'a> {
         let probes = probes.map(|row| row.get::<_, String>("probe"));
         let statements = on_both(async |side| {
             sessions[side]
-                .prepare(COLUMNS)
+                .prepare(&COLUMNS.replace("{exclusions}", EXCLUSIONS))
                 .await
                 .or_stop(sessions[side].server())
         });
@@ -269,7 +270,9 @@ fn add_generated(
         let name = text(row, "attname");
         columns.iter().any(|one| Some(one.name.as_str()) == name)
     };
-    let stored = catalogs[0].iter();
+    let stored = catalogs[0]
+        .iter()
+        .filter(|row| !row.get::<_, bool>("is_excluded"));
     let stored = stored.filter(|row| text(row, "expression").is_some() && !is_compared(row));
     let stored = Vec::from_iter(stored);
     if stored.is_empty() {

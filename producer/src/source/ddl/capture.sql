@@ -156,7 +156,11 @@ BEGIN
                 OFFSET 0)) AND count(*) = 1 AS is_concurrent,
             jsonb_agg(jsonb_build_object('kind', was -> 'kind', 'from', was -> 'name',
                     'to', now -> 'name', 'is_implied', was -> 'is_inherited', 'schema', (
-                        SELECT nspname FROM pg_namespace WHERE oid = (was ->> 'space')::oid)
+                        SELECT nspname FROM pg_namespace WHERE oid = (was ->> 'space')::oid),
+                    'derived', CASE WHEN sub > 0 THEN (
+                        SELECT jsonb_agg(attname) FROM pg_attribute
+                        JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+                        WHERE attrelid = top AND adbin::text LIKE '%:varattno ' || sub || ' %') END
                 ) || coalesce(adoption, '{}') ORDER BY is_whole DESC)
                 FILTER (WHERE was -> 'name' <> now -> 'name' AND NOT was ? 'home' OR adoption IS NOT NULL
                     OR was -> 'space' <> now -> 'space' AND was ->> 'kind' <> 'EXTENSION') AS renames,

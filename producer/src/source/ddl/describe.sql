@@ -1,7 +1,7 @@
 -- Descriptions of changed objects, in the server's own text.
 
--- The function of an earlier release had no third parameter.
-DROP FUNCTION IF EXISTS walbraid_ddl.read_objects(integer, oid[]);
+-- Earlier releases had these functions.
+DROP FUNCTION IF EXISTS walbraid_ddl.read_objects(integer, oid[]), walbraid_ddl.find_reads(oid, oid);
 
 -- The third parameter names the only class of parts that the caller needs, or is NULL. Starting the
 -- whole query takes most of a small command's time.
@@ -66,22 +66,20 @@ BEGIN
 END
 $$;
 
--- The coverage of each other table that a policy reads, directly or through views and functions.
-CREATE OR REPLACE FUNCTION walbraid_ddl.find_reads(policy oid, tab oid) RETURNS jsonb
-LANGUAGE plpgsql STABLE AS $$
+-- The tables and columns that an object reads, directly or through views and functions.
+CREATE OR REPLACE FUNCTION walbraid_ddl.list_sources(reader_class oid, reader oid)
+RETURNS TABLE (source oid, number integer, is_partitioned boolean) LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (
-        WITH RECURSIVE node (class, id) AS (
-            SELECT 'pg_policy'::regclass::oid, policy
-            UNION SELECT next.* FROM node, LATERAL (
-                SELECT refclassid, refobjid FROM pg_depend
-                WHERE (classid, objid) = (node.class, node.id) AND deptype = 'n'
-                    AND node.class <> 'pg_class'::regclass
-                UNION ALL SELECT tableoid, oid FROM pg_rewrite
-                WHERE ev_class = node.id AND rulename = '_RETURN') next)
-        SELECT jsonb_agg(walbraid_ddl.name_coverage(walbraid_ddl.table_coverage(id, relkind = 'p')))
-        FROM node JOIN pg_class c ON (c.tableoid, c.oid) = (class, id)
-        WHERE relkind IN ('r', 'p') AND id <> tab AND id >= 16384);
+    RETURN QUERY WITH RECURSIVE node (class, id, sub) AS (
+        SELECT reader_class, reader, 0
+        UNION SELECT next.* FROM node, LATERAL (
+            SELECT refclassid, refobjid, refobjsubid FROM pg_depend
+            WHERE (classid, objid) = (node.class, node.id) AND deptype = 'n'
+                AND node.class <> 'pg_class'::regclass
+            UNION ALL SELECT tableoid, oid, 0 FROM pg_rewrite
+            WHERE ev_class = node.id AND rulename = '_RETURN') next)
+    SELECT id, sub, relkind = 'p' FROM node JOIN pg_class c ON (c.tableoid, c.oid) = (class, id)
+    WHERE relkind IN ('r', 'p') AND id >= 16384;
 END
 $$;
 
@@ -108,7 +106,14 @@ BEGIN
             SELECT jsonb_agg(attname) FROM pg_attribute
             WHERE attrelid = w.top AND attnum > 0 AND attnum = ANY (used.columns || w.sub)),
         'calls', walbraid_ddl.find_calls(o_class, o_id, o_sub),
-        'reads', CASE o_kind WHEN 'policy' THEN walbraid_ddl.find_reads(o_id, w.top) END,
+        'reads', CASE o_kind WHEN 'policy' THEN (
+            SELECT jsonb_agg(DISTINCT
+                walbraid_ddl.name_coverage(walbraid_ddl.table_coverage(source, is_partitioned)))
+            FROM walbraid_ddl.list_sources(o_class, o_id) WHERE source <> w.top) END,
+        'sources', CASE WHEN o_kind = 'column' AND jsonb_object(o_facts) ->> 'generated' <> '' THEN (
+            SELECT jsonb_agg(var[1]::int2)
+            FROM pg_attrdef, regexp_matches(adbin::text, ':varattno ([0-9]+)', 'g') var
+            WHERE (adrelid, adnum) = (o_id, o_sub)) END,
         'references', CASE o_kind WHEN 'foreign key' THEN (
             SELECT walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(confrelid, 0))
             FROM pg_constraint WHERE oid = o_id) END))
@@ -141,6 +146,10 @@ BEGIN
         'schema', (SELECT nspname FROM pg_namespace WHERE oid = (facts ->> 'space')::oid),
         'arguments', CASE facts ->> 'kind' WHEN 'ROUTINE' THEN
             (SELECT oidvectortypes(proargtypes) FROM pg_proc WHERE oid = id) END,
+        'sources', CASE WHEN facts ->> 'kind' IN ('VIEW', 'MATERIALIZED VIEW', 'ROUTINE') THEN (
+            SELECT jsonb_agg(jsonb_build_object('table', source::int8, 'number', number))
+            FROM walbraid_ddl.list_sources(CASE facts ->> 'kind'
+                WHEN 'ROUTINE' THEN 'pg_proc' ELSE 'pg_class' END::regclass, id)) END,
         'owner', pg_get_userbyid((facts ->> 'owner')::oid),
         'is_superuser', (SELECT rolsuper FROM pg_roles WHERE oid = (facts ->> 'owner')::oid),
         'coverage', walbraid_ddl.name_coverage(facts -> 'coverage'));

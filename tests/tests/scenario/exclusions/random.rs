@@ -28,6 +28,7 @@ mod long {
         "ALTER TABLE orders ALTER CARD SET DEFAULT 'secret NEXT'; WRITE",
         "ALTER TABLE orders REPLICA IDENTITY FULL; WRITE",
         "ALTER TABLE orders ADD extra_NEXT int; WRITE",
+        "CREATE VIEW paid AS SELECT id FROM orders WHERE CARD <> 'secret'; DROP VIEW paid",
         "ALTER TABLE LOGINS ADD pin_NEXT text DEFAULT 'secret'; TRUNCATE LOGINS; WRITE",
         "SET logical_decoding_work_mem = 64;
          INSERT INTO orders (note, CARD) SELECT 'plain', 'secret' FROM generate_series(1, 3000);

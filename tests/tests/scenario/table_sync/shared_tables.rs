@@ -145,7 +145,7 @@ async fn a_table_that_is_published_in_part_is_not_reversed() {
     let report = pipeline.run(&cutover).await.expect(8).stdout;
     let parts = [
         "public.orders (it has a row filter)",
-        "public.people (it has a column list)",
+        "public.people (a column list or an exclusion leaves columns out)",
         "Cut over without --reverse.",
     ];
     assert_has(&report, &parts);
