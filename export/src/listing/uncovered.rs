@@ -11,47 +11,34 @@ use crate::state::ExportState;
 
 /// Forgets each recorded mask and exclusion that has been removed, and repairs its table.
 pub(super) fn follow_uncovered_columns(state: &mut ExportState, config: &ExportConfig) {
-    let is_excluded = |table: &TableName, column: &str| {
-        !(config.events).includes_column(&table.schema, &table.name, column)
+    // A move records each hidden column as both masked and excluded, so the kind proves nothing.
+    let is_plain = |table: &TableName, column: &str| {
+        !config.is_masked(table, column)
+            && (config.events).includes_column(&table.schema, &table.name, column)
     };
     let tables = state.tables().iter().filter(|(table, entry)| {
-        let (mut masked, mut excluded) =
-            (entry.masked_columns.iter(), entry.excluded_columns.iter());
-        masked.any(|(.., name)| !config.is_masked(table, name))
-            || excluded.any(|(.., former, name)| !is_excluded(former, name))
+        (entry.masked_columns.iter()).any(|(.., name)| is_plain(table, name))
+            || (entry.excluded_columns.iter()).any(|(.., former, name)| is_plain(former, name))
     });
     for table in Vec::from_iter(tables.map(|(table, _)| table.clone())) {
         let entry = state.change_table(&table);
-        let masked = &mut entry.masked_columns;
-        let unmasked =
-            Vec::from_iter(masked.extract_if(.., |(.., name)| !config.is_masked(&table, name)));
-        let excluded = &mut entry.excluded_columns;
-        let included = Vec::from_iter(
-            excluded.extract_if(.., |(.., former, name)| !is_excluded(former, name)),
-        );
-        // A renamed column can have a new pattern in place of the old.
-        let name_now = |oid: u32, number: i16, former: String| {
+        let (masked, excluded) = (&mut entry.masked_columns, &mut entry.excluded_columns);
+        let mut uncovered =
+            Vec::from_iter(masked.extract_if(.., |(.., name)| is_plain(&table, name)));
+        let included = excluded.extract_if(.., |(.., former, name)| is_plain(former, name));
+        uncovered.extend(included.map(|(oid, number, _, name)| (oid, number, name)));
+        let mut names = BTreeSet::new();
+        for (oid, number, former) in uncovered {
+            // A renamed column can have a new pattern in place of the old.
             let member = state.inventory().and_then(|one| one.find_member(oid));
             let mut columns = member.into_iter().flat_map(|one| &one.columns);
             let listed = columns.find(|one| one.number == number);
-            listed.map_or(former, |one| one.name.clone())
-        };
-        let mut names = BTreeSet::new();
-        names.extend(
-            unmasked
-                .into_iter()
-                .map(|(oid, number, name)| name_now(oid, number, name)),
-        );
-        names.retain(|name| !config.is_masked(&table, name));
-        names.extend(
-            included
-                .into_iter()
-                .map(|(oid, number, _, name)| name_now(oid, number, name)),
-        );
+            names.insert(listed.map_or(former, |one| one.name.clone()));
+        }
         // Every snapshot so far was exported with the former settings.
         let lsn = Lsn(u64::MAX);
         let mut repair = TableRepair { state, config, lsn };
-        for name in &names {
+        for name in names.iter().filter(|name| is_plain(&table, name)) {
             repair.follow_column(&table, name, ColumnChange::Uncovered);
         }
     }

@@ -148,13 +148,14 @@ fn a_table_is_exported_again_once_a_column_is_no_longer_hidden() {
     ] {
         for is_mask in [false, true] {
             let (mut export, columns) = (TestExport::with_table(), parse_pattern(pattern));
+            // After a move, a column has records of both kinds.
+            export.change_table().masked_columns = vec![(OID, 2, recorded.to_owned())];
+            let excluded = (OID, 2, name_table("t"), recorded.to_owned());
+            export.change_table().excluded_columns = vec![excluded];
             if is_mask {
-                export.change_table().masked_columns = vec![(OID, 2, recorded.to_owned())];
                 let kind = MaskKind::Hash;
                 export.config.events.masks.columns = vec![ColumnMask { columns, kind }];
             } else {
-                let excluded = (OID, 2, name_table("t"), recorded.to_owned());
-                export.change_table().excluded_columns = vec![excluded];
                 export.config.events.exclude_columns = vec![columns];
             }
             export.follow_members(vec![build_member(OID, "t")]);
