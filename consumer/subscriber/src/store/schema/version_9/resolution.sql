@@ -51,7 +51,7 @@ BEGIN
     IF entry.resolution = 'error' AND index_name IS NOT NULL THEN
         remedy := format('`walbraid conflicts` shows the local row. To keep it, as in an archive, '
             'move it to an unreplicated table or change its unique value. If it may be lost, '
-            'delete it or set conflicts.%s. Then restart the consumer.', kind);
+            'delete it or set conflicts.%s.', kind);
     ELSIF entry.resolution = 'last_update_wins' AND index_name IS NOT NULL THEN
         remedy := '`walbraid conflicts` shows both rows. Change or delete one of them on the node '
             'that wrote it, and skip the transaction that replicates that row.';
