@@ -62,8 +62,6 @@ async fn a_comparison_of_nothing_is_not_equal() {
 }
 
 mod long {
-    use std::time::Instant;
-
     use super::*;
 
     /// The time for which one server hashes the slow table. It is well over the limit of a cutover.
@@ -73,12 +71,17 @@ mod long {
     async fn create_slow_table(bed: &Bed) {
         let publisher = bed.publisher().await;
         let probe = "SELECT sum(hashtext(ROW(n * 1e131000)::text)) FROM generate_series(1, 500) n";
-        let mut seconds = f64::MAX;
+        // Other tests would lengthen the wall time, and so make the table too small.
+        let read_cpu_seconds = async || {
+            let select =
+                "SELECT split_part(pg_read_file('/proc/self/schedstat'), ' ', 1)::int8 / 1e9";
+            publisher.value(select).await.parse::<f64>().unwrap()
+        };
+        let before = read_cpu_seconds().await;
         for _ in 0..5 {
-            let began = Instant::now();
             publisher.run(probe).await;
-            seconds = seconds.min(began.elapsed().as_secs_f64());
         }
+        let seconds = (read_cpu_seconds().await - before) / 5.0;
         bed.both(&format!(
             "CREATE TABLE slow (id int PRIMARY KEY, n numeric);
              INSERT INTO slow SELECT n, n * 1e131000 FROM generate_series(1, {:.0}) n; ANALYZE",
