@@ -68,11 +68,12 @@ fn find_hidden_source<'a>(
     let former = names.filter(|one| is_renamed && facts.find_column(one).is_none());
     former
         .chain(sources)
-        .find(|source| is_hidden(config, table, source))
+        .find(|source| is_hidden(config, &TableName::new(&table.schema, &table.name), source))
 }
 
-pub(crate) fn is_hidden(config: &ExportConfig, table: &Table, column: &str) -> bool {
-    config.is_masked(&TableName::new(&table.schema, &table.name), column)
+/// Whether the column is masked or excluded.
+pub(crate) fn is_hidden(config: &ExportConfig, table: &TableName, column: &str) -> bool {
+    config.is_masked(table, column)
         || !(config.events).includes_column(&table.schema, &table.name, column)
 }
 

@@ -13,7 +13,7 @@ use walbraid_schemas::{Column, Stop, Table};
 use super::former_names::find_source;
 use super::rebase::{ServerTables, find_column};
 use crate::config::ExportConfig;
-use crate::exposure::{find_number, require_exclusion, require_masks};
+use crate::exposure::{find_number, is_hidden, require_exclusion, require_masks};
 use crate::state::{ExportState, InheritedColumn};
 
 const HINT: &str = "Add a pattern for the new name, or remove the one for the earlier name.";
@@ -87,8 +87,7 @@ fn list_hidden_columns(
     // A table without events has recorded nothing.
     for (&table, member) in tables.old.iter().filter(|one| config.includes(one.0)) {
         for name in member.columns.iter().map(|one| &one.name) {
-            let is_included = (config.events).includes_column(&table.schema, &table.name, name);
-            if !is_included || config.is_masked(table, name) {
+            if is_hidden(config, table, name) {
                 add(
                     table,
                     describe_column(former, member.target_oid(), None, table, name),

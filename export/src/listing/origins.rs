@@ -225,10 +225,7 @@ pub(crate) fn check_origins(
     let mut patterns = list_hiding_patterns(config, &name);
     let has_hidden_column = facts.has_other_columns
         || patterns.any(Pattern::is_table_name)
-        || table
-            .columns
-            .iter()
-            .any(|one| is_hidden(config, table, &one.name));
+        || (table.columns.iter()).any(|one| is_hidden(config, &name, &one.name));
     for column in &table.columns {
         let sources = origins.derived.get(&column.name);
         if let Some(source) = sources
@@ -278,7 +275,8 @@ impl RowDefinition<'_> {
     fn hides_source(&self, source: &str) -> bool {
         let table = self.table;
         if table.columns.iter().any(|one| one.name == source) {
-            return is_hidden(self.config, table, source);
+            let name = TableName::new(&table.schema, &table.name);
+            return is_hidden(self.config, &name, source);
         }
         let events = &self.config.events;
         let masks = events.masks.columns.iter().map(|mask| &mask.columns);

@@ -7,15 +7,13 @@ use walbraid_schemas::inventory::TableName;
 
 use super::repair::{ColumnChange, TableRepair};
 use crate::config::ExportConfig;
+use crate::exposure::is_hidden;
 use crate::state::ExportState;
 
 /// Forgets each recorded mask and exclusion that has been removed, and repairs its table.
 pub(super) fn follow_uncovered_columns(state: &mut ExportState, config: &ExportConfig) {
     // A move records each hidden column as both masked and excluded, so the kind proves nothing.
-    let is_plain = |table: &TableName, column: &str| {
-        !config.is_masked(table, column)
-            && (config.events).includes_column(&table.schema, &table.name, column)
-    };
+    let is_plain = |table: &TableName, column: &str| !is_hidden(config, table, column);
     let tables = state.tables().iter().filter(|(table, entry)| {
         (entry.masked_columns.iter()).any(|(.., name)| is_plain(table, name))
             || (entry.excluded_columns.iter()).any(|(.., former, name)| is_plain(former, name))
