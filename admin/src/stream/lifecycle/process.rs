@@ -27,7 +27,7 @@ pub async fn conclude_process(
     shutdown: &CancellationToken,
 ) -> Result<(), Stop> {
     let has_consumer = command != StreamCommand::Produce && config.sides.subscriber;
-    if !has_consumer && Box::pin(is_producer_finished(config)).await {
+    if !has_consumer && Box::pin(is_producer_finished(config, stop.kind)).await {
         tracing::info!(
             event = "stream_switched",
             hint = "If the cutover wrote a configuration file, use that.",
