@@ -74,7 +74,7 @@ async fn assert_usable(programs: &Client, url: &str, owner: &str, kind: &str) {
 
 /// Installs everything on both servers: the capture, schema `walbraid` and delete tracking. The
 /// application belongs to an ordinary role with the bed's name. Returns the bed of the way back.
-async fn install(bed: &Bed, major: u32) -> Bed {
+async fn install(bed: &Bed) -> Bed {
     let (owner, back) = (
         &bed.name,
         Bed::on(bed.stack.between(&bed.stack, &bed.stack)).await,
@@ -93,13 +93,11 @@ async fn install(bed: &Bed, major: u32) -> Bed {
         config
             .text("publisher", "url", from)
             .text("publisher", "keyless_tables", "full")
+            .text("publisher", "origin", "none")
             .text("subscriber", "url", to)
             .text("ddl", "mode", "replicate")
             .set("conflicts", "track_deletes", true)
             .text("conflicts", "feedback_slots", &other.name);
-        if major >= 16 {
-            config.text("publisher", "origin", "none");
-        }
         own.set_up(&config).await;
     }
     for url in [there, here] {
@@ -116,7 +114,7 @@ async fn install(bed: &Bed, major: u32) -> Bed {
 async fn the_owner_backs_up_and_restores_as_the_manual_says() {
     let programs = Client::find("pg_dump").await;
     let bed = bed_for(&programs).await;
-    let _back = install(&bed, programs.major).await;
+    let _back = install(&bed).await;
     bed.both(MIGRATION_SCHEMAS).await;
     let (owner, example) = (&bed.name, find_example("backups.md", "--use-list"));
     for url in [&bed.publisher_url, &bed.subscriber_url] {
@@ -181,7 +179,7 @@ mod long {
     async fn check_every_kind_of_copy(major: u32) {
         let programs = Client::find_version("pg_dump", major).await;
         let bed = bed_for(&programs).await;
-        let _back = install(&bed, programs.major).await;
+        let _back = install(&bed).await;
         let owner = &bed.name;
         for (server, url) in [
             (Server::Publisher, &bed.publisher_url),
