@@ -31,10 +31,9 @@ pub(crate) async fn prepare(bed: &Bed) {
 /// Makes the procedure that writes, in which so many transactions of a thousand change one row that
 /// they have in common.
 pub(crate) async fn meet(bed: &Bed, per_thousand: u32) {
-    let publisher = bed.publisher().await;
-    publisher
-        .run(&format!(
-            "CREATE OR REPLACE PROCEDURE sell(first bigint, last bigint) LANGUAGE plpgsql AS $$
+    // Without it, the subscriber would have drift.
+    bed.both(&format!(
+        "CREATE OR REPLACE PROCEDURE sell(first bigint, last bigint) LANGUAGE plpgsql AS $$
              DECLARE
                  a bigint;
                  b bigint;
@@ -52,8 +51,8 @@ pub(crate) async fn meet(bed: &Bed, per_thousand: u32) {
                      COMMIT;
                  END LOOP;
              END $$"
-        ))
-        .await;
+    ))
+    .await;
 }
 
 /// Writes the transactions `first` to `last` on the publisher, one after the other.
