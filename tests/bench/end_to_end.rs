@@ -24,7 +24,7 @@ use self::drain::{Replica, System};
 use self::report::Series;
 use self::workload::Workload;
 use crate::database::checksums;
-use crate::summary::{Samples, Verdict};
+use crate::summary::{NATIVE_SECONDS_MIN, Samples, Verdict};
 
 const MEMORY_LIMIT_MB: f64 = 200.0;
 const FIRST_ROW_LIMIT_S: f64 = 0.5;
@@ -33,8 +33,6 @@ const LAG_LIMIT: f64 = 1.3;
 const LAG_TARGET: f64 = 1.0;
 /// Rounds with equal settings differ by about a tenth.
 const SCHEMA_MAP_FLOOR: f64 = 0.9;
-/// A shorter drain says more about the start than about throughput.
-const NATIVE_SECONDS_MIN: f64 = 10.0;
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.

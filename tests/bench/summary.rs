@@ -5,6 +5,9 @@
 
 use std::fmt;
 
+/// A shorter drain says more about the start than about throughput.
+pub(crate) const NATIVE_SECONDS_MIN: f64 = 10.0;
+
 /// Figures of one kind, one a round.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Samples(Vec<f64>);

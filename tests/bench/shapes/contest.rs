@@ -4,7 +4,7 @@
 
 mod running;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::Session;
@@ -20,6 +20,8 @@ use crate::scale::deployment::ScaleDeployment;
 
 const DRAIN_DEADLINE: Duration = Duration::from_secs(300);
 const VACUUM_WAL_BYTES: u64 = 200_000_000;
+/// The round plus this marks the start of a backlog. No other marker is as high.
+const FIRST_MARKER: u32 = 1_000_000_000;
 
 /// Freezing this table after a checkpoint logs each of its pages.
 const FILLER_TABLE: &str = "
@@ -154,14 +156,20 @@ impl<'a> ShapeContest<'a> {
             }
             subscriber.run("CHECKPOINT").await;
 
-            let before = Reading::take();
+            let (before, began) = (Reading::take(), Instant::now());
+            let mut start = Duration::ZERO;
             if is_copy {
                 self.copy_tables(contender).await;
             } else {
                 self.start(contender).await;
+                if !self.workload.includes_start() {
+                    self.await_marker(&subscriber, FIRST_MARKER + round).await;
+                    start = began.elapsed();
+                }
                 self.await_marker(&subscriber, round).await;
             }
-            report.record(contender, &self.measure_since(&before, contender).await);
+            let usage = self.measure_since(&before, contender).await;
+            report.record(contender, &usage, start);
             match contender {
                 Contender::Native if is_copy => {}
                 Contender::Native => native::unsubscribe(&self.native_bed).await,
@@ -202,6 +210,8 @@ impl<'a> ShapeContest<'a> {
         self.publisher.until_free(slot).await;
         self.publisher.run(&advance).await;
         native::subscribe_to(&self.native_bed, &self.publication).await;
+        let marker = format!("INSERT INTO marker VALUES ({})", FIRST_MARKER + round);
+        self.publisher.run(&marker).await;
         if let Some(bed) = &self.filler_bed {
             vacuum_filler(&bed.publisher().await).await;
         }

@@ -65,48 +65,48 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
     use CostMeasure::{SubscriberCpu, Wall};
     let shape = ShapeWorkload::new;
     vec![
-        shape("plain", 20_000, sql!("plain")).with_threshold(Wall, 1.5, 2.0),
-        shape("tpcc", 10_000, sql!("tpcc")).with_threshold(Wall, 1.4, 2.0),
+        shape("plain", 100_000, sql!("plain")).with_threshold(Wall, 1.5, 2.0),
+        shape("tpcc", 50_000, sql!("tpcc")).with_threshold(Wall, 1.4, 2.0),
         shape("tables", 10_000, sql!("tables"))
             .with_kind(ShapeKind::ManyTables)
             .with_threshold(Wall, 0.75, 1.0),
         shape("tables_warm", 10_000, sql!("tables"))
             .with_kind(ShapeKind::Running)
             .with_threshold(SubscriberCpu, 1.0, 1.4),
-        shape("large", 40_000, sql!("large"))
+        shape("large", 200_000, sql!("large"))
             .with_kind(ShapeKind::AfterCheckpoint)
             .with_threshold(Wall, 1.1, 1.6),
-        shape("unique", 20_000, sql!("plain", "unique")),
+        shape("unique", 100_000, sql!("plain", "unique")),
         shape(
             "leaves",
-            20_000,
+            100_000,
             sql!("plain", "partitions", "partition_insert"),
         ),
         shape(
             "root",
-            20_000,
+            100_000,
             sql!("plain", "partitions", "partition_insert"),
         )
         .with_kind(ShapeKind::ViaRoot),
         shape(
             "root_updates",
-            6_000,
+            30_000,
             sql!("partitions", "partition_updates"),
         )
         .with_kind(ShapeKind::ViaRoot)
         .with_threshold(Wall, 0.9, 1.3),
-        shape("check", 20_000, sql!("plain", "check")).with_threshold(Wall, 0.9, 1.3),
-        shape("wide", 5_000, sql!("wide")).with_threshold(SubscriberCpu, 1.0, 1.3),
-        shape("jsonb", 2_000, sql!("jsonb")).with_threshold(SubscriberCpu, 1.0, 1.3),
-        shape("vectors", 2_000, sql!("vectors")).with_threshold(SubscriberCpu, 1.0, 1.3),
-        shape("pgvector", 2_000, sql!("pgvector"))
+        shape("check", 100_000, sql!("plain", "check")).with_threshold(Wall, 0.9, 1.3),
+        shape("wide", 25_000, sql!("wide")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("jsonb", 10_000, sql!("jsonb")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("vectors", 10_000, sql!("vectors")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("pgvector", 10_000, sql!("pgvector"))
             .with_kind(ShapeKind::Pgvector)
             .with_threshold(SubscriberCpu, 1.0, 1.3),
-        shape("uuid_key", 20_000, sql!("uuid_key")),
-        shape("text_key", 20_000, sql!("text_key")),
-        shape("full", 20_000, sql!("plain", "full")),
-        shape("links", 10_000, sql!("links")).with_threshold(Wall, 0.9, 1.3),
-        shape("keyless", 1_500, sql!("keyless"))
+        shape("uuid_key", 100_000, sql!("uuid_key")),
+        shape("text_key", 100_000, sql!("text_key")),
+        shape("full", 100_000, sql!("plain", "full")),
+        shape("links", 50_000, sql!("links")).with_threshold(Wall, 0.9, 1.3),
+        shape("keyless", 4_000, sql!("keyless"))
             .with_kind(ShapeKind::Shrinking)
             .with_threshold(SubscriberCpu, 0.7, 1.2),
         shape("queue", 1_000, sql!("queue"))
@@ -152,6 +152,14 @@ impl ShapeWorkload {
             target,
         });
         self
+    }
+
+    /// Whether the time until the first row is part of the work that is compared.
+    pub(super) fn includes_start(&self) -> bool {
+        matches!(
+            self.kind,
+            ShapeKind::ManyTables | ShapeKind::Running | ShapeKind::FirstCopy
+        )
     }
 
     /// Whether all rounds can use the same databases.

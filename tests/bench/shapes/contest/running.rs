@@ -2,6 +2,8 @@
 //!
 //! Native keeps one subscription for all turns. Each turn begins with the other's transactions.
 
+use std::time::Duration;
+
 use walbraid_tests::process::signal_process;
 use walbraid_tests::session::Session;
 
@@ -76,7 +78,8 @@ impl ShapeContest<'_> {
             let before = Reading::take();
             signal_process(reader, "CONT");
             self.await_written(&subscriber).await;
-            report.record(contender, &self.measure_since(&before, contender).await);
+            let usage = self.measure_since(&before, contender).await;
+            report.record(contender, &usage, Duration::ZERO);
             self.stop(contender).await;
         }
     }

@@ -2,7 +2,7 @@
 CREATE TABLE t (id bigint PRIMARY KEY, owner int, state text, amount numeric(12,2), note text,
     changed timestamptz);
 INSERT INTO t SELECT g, g % 1000, 'new', g % 500, md5(g::text), '2026-01-01' FROM generate_series(1,
-    200000) g;
+    1000000) g;
 CREATE UNIQUE INDEX ON t (note);
 ALTER TABLE t ADD profile text DEFAULT repeat('x', 100);
 
