@@ -168,7 +168,14 @@ mod long {
             };
             exporter = tokio::join!(writing, killing).1;
             if kill % (kills / 10) == 0 {
-                seen_lengths.push(events(&bed, "t").await.len());
+                // On a busy machine, every kill would come before the exporter has started.
+                let has_advanced = async || {
+                    let length = events(&bed, "t").await.len();
+                    (Some(&length) > seen_lengths.last() || length == history.rows.len())
+                        .then_some(length)
+                };
+                let length = until("the export advances", PATIENCE, has_advanced).await;
+                seen_lengths.push(length);
             }
         }
         wait(&pipeline).await;
@@ -241,6 +248,7 @@ mod long {
     #[tokio::test]
     async fn a_transaction_that_outlasts_the_timeout_and_a_copy_continue_after_a_kill() {
         const ROWS: u32 = 150_000;
+        const TIMEOUT_SECONDS: u32 = 20;
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher
@@ -263,12 +271,13 @@ mod long {
         wait(&pipeline).await;
 
         exporter.terminate().await;
-        config.set("export", "transaction_timeout_ms", 4_000);
+        config.set("export", "transaction_timeout_ms", TIMEOUT_SECONDS * 1_000);
         config.write(&pipeline.config);
         exporter = start(&pipeline, "export");
         exporter
             .expect_in_log(event("export_transaction_split"))
             .expect_in_log(event("retry_started"));
+        exporter.wait_for_log(event("export_started")).await;
         wait(&pipeline).await;
 
         // The exporter only runs for moments, so the transaction is slow on any machine.
@@ -284,9 +293,13 @@ mod long {
             (table.written(1).await > before + 100).then_some(())
         };
         until("the transaction is being written", PATIENCE, is_writing).await;
-        // Longer pauses leave most of the transaction unwritten until the split is due.
+        // Long pauses leave most of the transaction unwritten until the split is due, at three
+        // quarters of the timeout. Then short ones let the exporter reach it on a busy machine.
+        for _ in 0..TIMEOUT_SECONDS * 3 / 4 {
+            moment(Duration::from_secs(1)).await;
+            run_briefly(&exporter).await;
+        }
         let is_split = async || {
-            moment(Duration::from_millis(60)).await;
             run_briefly(&exporter).await;
             (exporter.count_in_log(event("export_transaction_split")) > 0).then_some(())
         };
