@@ -106,8 +106,11 @@ impl StandbyBed {
         let count = "SELECT count(*) FROM pg_replication_slots WHERE failover AND NOT temporary";
         let slots = primary.value(count).await;
         until("the standby can take over", PATIENCE, async || {
-            // A new copy of a slot is kept only after the original has advanced.
-            let lsn = primary.value("SELECT pg_log_standby_snapshot()").await;
+            // A new copy of a slot is kept only if the original has passed the latest xid. An idle
+            // producer confirms too rarely for that, so this requests a heartbeat without an xid.
+            primary.run("SELECT pg_log_standby_snapshot()").await;
+            let request = "SELECT pg_logical_emit_message(false, 'walbraid.heartbeat', '', true)";
+            let lsn = primary.value(request).await;
             let replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
             until("the standby has replayed", PATIENCE, async || {
                 standby.holds(&replayed).await.then_some(())
