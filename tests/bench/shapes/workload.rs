@@ -90,13 +90,13 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
         .with_kind(ShapeKind::ViaRoot),
         shape(
             "root_updates",
-            30_000,
+            45_000,
             sql!("partitions", "partition_updates"),
         )
         .with_kind(ShapeKind::ViaRoot)
         .with_threshold(Wall, 0.9, 1.3),
         shape("check", 100_000, sql!("plain", "check")).with_threshold(Wall, 0.9, 1.3),
-        shape("wide", 25_000, sql!("wide")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("wide", 35_000, sql!("wide")).with_threshold(SubscriberCpu, 1.0, 1.3),
         shape("jsonb", 10_000, sql!("jsonb")).with_threshold(SubscriberCpu, 1.0, 1.3),
         shape("vectors", 10_000, sql!("vectors")).with_threshold(SubscriberCpu, 1.0, 1.3),
         shape("pgvector", 10_000, sql!("pgvector"))
@@ -105,14 +105,14 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
         shape("uuid_key", 100_000, sql!("uuid_key")),
         shape("text_key", 100_000, sql!("text_key")),
         shape("full", 100_000, sql!("plain", "full")),
-        shape("links", 50_000, sql!("links")).with_threshold(Wall, 0.9, 1.3),
+        shape("links", 80_000, sql!("links")).with_threshold(Wall, 0.9, 1.3),
         shape("keyless", 4_000, sql!("keyless"))
             .with_kind(ShapeKind::Shrinking)
             .with_threshold(SubscriberCpu, 0.7, 1.2),
         shape("queue", 1_000, sql!("queue"))
             .with_kind(ShapeKind::StaleQueue)
             .with_threshold(SubscriberCpu, 0.7, 1.2),
-        shape("queue_long", 10_000, sql!("queue"))
+        shape("queue_long", 70_000, sql!("queue"))
             .with_kind(ShapeKind::StaleQueue)
             .with_threshold(SubscriberCpu, 0.7, 1.2),
         shape("backfill", 1, sql!("backfill")),
