@@ -43,8 +43,8 @@ pub(super) fn print_header(rounds: u32) {
 }
 
 impl ShapeReport {
-    /// Adds a turn. The first stage of `usage` is the subscriber. Its first `start` is
-    /// reported apart.
+    /// Adds a turn. The first stage of `usage` is the subscriber. `start` is the time until the
+    /// first row, which does not count as wall time.
     pub(super) fn record(&mut self, contender: Contender, usage: &Usage, start: Duration) {
         let costs = match contender {
             Contender::Native => &mut self.native,
