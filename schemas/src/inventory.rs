@@ -220,9 +220,10 @@ pub struct Member {
     pub entry: Entry,
     /// Its file node.
     pub file: u32,
-    /// For [`Storage::Truncated`], the transaction that last altered the table; otherwise 0.
-    #[serde(default)]
-    pub truncated_by: u32,
+    /// The transaction that gave a partition of `root` a new file, or else 0. Releases up to 0.6.0
+    /// set it only for [`Storage::Truncated`].
+    #[serde(default, rename = "truncated_by")]
+    pub file_xid: u32,
     /// What created that file.
     pub storage: Storage,
     /// Its published columns, without generated ones.

@@ -276,8 +276,8 @@ const PARTITIONED: TableWarning = TableWarning {
 const FOLDED: TableWarning = TableWarning {
     subject: "publisher: TRUNCATE of partitions",
     message: "partitioned tables are published under their own name",
-    detail: "PostgreSQL does not send a TRUNCATE of one of their partitions: its rows stay on the \
-             subscriber.",
+    detail: "PostgreSQL does not send a TRUNCATE of one of their partitions. walbraid then \
+             copies the whole table again, and can miss a TRUNCATE that a rewrite follows.",
     hint: "DELETE the rows, or set publish_via_partition_root to false.",
     needs_full_identity: false,
 };

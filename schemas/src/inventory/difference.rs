@@ -38,27 +38,12 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
     };
     let (before, after) = (by_oid(old), by_oid(new));
     let names: HashSet<&TableName> = new.members.iter().map(|member| &member.table).collect();
-    let kept_file = |now: &&Member| before.get(&now.oid).is_some_and(|was| was.file == now.file);
     let mut comparison = InventoryComparison {
         old: &old.publications,
         new: &new.publications,
-        not_truncated: new
-            .members
-            .iter()
-            .filter(kept_file)
-            .map(Member::target)
-            .collect(),
+        not_truncated: list_not_truncated(old, new),
         found: Vec::new(),
     };
-    // A TRUNCATE of the root gives all partitions their new files in one transaction.
-    let mut truncations = HashMap::new();
-    for now in &new.members {
-        if now.storage == Storage::Truncated
-            && *truncations.entry(now.target()).or_insert(now.truncated_by) != now.truncated_by
-        {
-            comparison.not_truncated.insert(now.target());
-        }
-    }
     for was in old.members.iter().filter(|was| !was.routes.is_empty()) {
         let (cause, event) = match after.get(&was.oid) {
             Some(now) if !now.routes.is_empty() => {
@@ -96,6 +81,29 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
         }
     }
     comparison.found
+}
+
+/// The targets whose partitions cannot all owe their files to a TRUNCATE or a rewrite of the root.
+/// Either gives all partitions their new files in one transaction.
+fn list_not_truncated<'a>(old: &Inventory, new: &'a Inventory) -> HashSet<&'a TableName> {
+    let mut targets = HashSet::new();
+    let mut truncations = HashMap::new();
+    for now in &new.members {
+        if now.storage == Storage::Truncated
+            && *truncations.entry(now.target()).or_insert(now.file_xid) != now.file_xid
+        {
+            targets.insert(now.target());
+        }
+    }
+    for now in &new.members {
+        let precedes = |xid: &u32| now.file_xid.wrapping_sub(*xid).cast_signed() < 0;
+        let has_older_file =
+            now.file_xid != 0 && truncations.get(now.target()).is_some_and(precedes);
+        if (old.find_member(now.oid)).is_some_and(|was| was.file == now.file || has_older_file) {
+            targets.insert(now.target());
+        }
+    }
+    targets
 }
 
 const REWRITTEN: &str = "was rewritten and may have been unlogged for a time";
@@ -219,4 +227,45 @@ fn find(publications: &[Publication], oid: u32) -> Option<&Publication> {
     publications
         .iter()
         .find(|publication| publication.oid == oid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An inventory with two partitions. Each has the file of a transaction, or its first one.
+    fn build_inventory(storages: [Storage; 2], xids: [u32; 2]) -> Inventory {
+        let build = |at: usize| Member {
+            oid: at as u32,
+            root: Some(TableName::new("public", "root")),
+            file: xids[at],
+            file_xid: xids[at],
+            storage: storages[at],
+            ..Member::default()
+        };
+        Inventory {
+            members: vec![build(0), build(1)],
+            ..Inventory::default()
+        }
+    }
+
+    #[test]
+    fn a_root_was_not_truncated_if_a_partition_has_an_older_file_than_a_truncated_one() {
+        use Storage::{Emptied, Other, Truncated};
+        let old = build_inventory([Other; 2], [0, 0]);
+        for (case, sibling, xids, is_separate) in [
+            ("the sibling is untouched", Other, [20, 0], true),
+            ("the root was truncated", Truncated, [20, 20], false),
+            ("both were truncated", Truncated, [20, 21], true),
+            ("the root was rewritten", Other, [20, 20], false),
+            ("after a rewrite", Other, [20, 19], true),
+            ("after a rewrite and a wraparound", Other, [3, !0], true),
+            ("after a vacuumed TRUNCATE", Emptied, [20, 19], true),
+            ("before the sibling's VACUUM FULL", Emptied, [20, 21], false),
+        ] {
+            let new = build_inventory([Truncated, sibling], xids);
+            let found = list_not_truncated(&old, &new);
+            assert_eq!(!found.is_empty(), is_separate, "{case}");
+        }
+    }
 }

@@ -105,7 +105,7 @@ fn run_commands(old: &Inventory, random: &mut Random) -> Inventory {
             }
             2 => member.table.name = format!("renamed{fresh}"),
             3 | 4 => {
-                (member.file, member.truncated_by) = (fresh, fresh);
+                (member.file, member.file_xid) = (fresh, fresh);
                 member.storage = Storage::Truncated;
             }
             5 => (member.columns[0].number, member.columns[0].xid) = (fresh as i16, fresh),

@@ -50,6 +50,8 @@ pub(super) struct CatalogTable {
     pub(super) is_leaf: bool,
     pub(super) is_logged: bool,
     pub(super) file: u32,
+    /// The transaction that gave a partition a new file, or else 0.
+    pub(super) file_xid: u32,
     /// TRUNCATE resets the row estimate; VACUUM FULL and CLUSTER set it.
     pub(super) has_estimate: bool,
     /// It was created with PARTITION OF and has never been detached.
@@ -120,6 +122,14 @@ select oid, pubname, to_jsonb(p)::text, xmin::text::oid, puballtables, pubviaroo
 
 const COLUMNS: &str = include_str!("columns.sql");
 const BOUNDS: &str = include_str!("bounds.sql");
+
+/// The transaction that created the file of partition `c`. It also rebuilt the indexes, whose rows
+/// keep its xid when a later command alters the table. All partitions have the inherited indexes.
+const FILE_XID: &str = "
+select f.xmin::text::oid from pg_class f
+ where f.oid = any (c.oid || array(select indexrelid from pg_index where indrelid = c.oid))
+   and f.relispartition
+ order by age(f.xmin) desc limit 1";
 
 /// An enum's array type is created with its first labels, and their dependency never changes.
 const LABELS: &str = "
@@ -330,7 +340,9 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
                             and k.cmin::text::int8 > c.cmin::text::int8)), 0) as added_key,
                 exists (select from pg_attribute g where g.attrelid = c.oid and g.attnum > 0
                         and g.attgenerated = 's' offset 0) as has_generated,
-                case when c.relispartition then ({BOUNDS}) end as bounds
+                case when c.relispartition then ({BOUNDS}) end as bounds,
+                case when c.relispartition and c.relfilenode <> c.oid then ({FILE_XID})
+                     else 0 end as file_xid
            from pg_class c
            join pg_namespace n on n.oid = c.relnamespace
            join pg_attribute a on a.attrelid = c.oid and a.attnum = -1
@@ -352,6 +364,7 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             is_leaf: row.try_get(5)?,
             is_logged: row.try_get(6)?,
             file: row.try_get(7)?,
+            file_xid: row.try_get("file_xid")?,
             has_estimate: row.try_get(8)?,
             is_original_partition: row.try_get(9)?,
             last_column: row.try_get("relnatts")?,

@@ -116,9 +116,11 @@ pub(super) async fn take(
             member.entry = Entry::Created;
         }
         let has_new_file = table.file != table.oid;
-        if has_new_file && member.root.is_some() && !table.has_estimate {
-            member.storage = Storage::Truncated;
-            member.truncated_by = table.altered.xid;
+        if has_new_file && member.root.is_some() {
+            member.file_xid = table.file_xid;
+            if !table.has_estimate {
+                member.storage = Storage::Truncated;
+            }
         }
         // An earlier producer has reported what happened before the slot's horizon.
         let is_news = |stamp| table.is_logged && (previous.is_some() || catalog.is_recent(stamp));
@@ -136,7 +138,7 @@ pub(super) async fn take(
             if known.file == member.file {
                 doubts.file = false;
                 (member.storage, member.first_row) = (known.storage, known.first_row);
-                member.truncated_by = known.truncated_by;
+                member.file_xid = known.file_xid;
             }
         }
         if let Err(error) = examine(&mut scanner, table, doubts, &mut member).await {

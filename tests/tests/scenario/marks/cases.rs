@@ -397,4 +397,30 @@ pub(super) const CASES: &[Case] = &[
         ],
         marks: "root:truncated",
     },
+    Case {
+        name: "truncated_after_vacuum",
+        before: "ALTER PUBLICATION listed ADD TABLE root",
+        steps: &["VACUUM FULL root", "TRUNCATE ten"],
+        marks: "root:truncated",
+    },
+    Case {
+        name: "truncated_between_migrations",
+        before: "ALTER TABLE root ADD v int; ALTER PUBLICATION listed ADD TABLE root",
+        steps: &[
+            "ALTER TABLE root ALTER v TYPE bigint",
+            "TRUNCATE ten",
+            "ALTER TABLE root ADD w int",
+        ],
+        marks: "root:truncated",
+    },
+    Case {
+        name: "rewritten_with_empty_partition",
+        before: "ALTER TABLE root ADD v int; ALTER PUBLICATION listed ADD TABLE root;
+         CREATE TABLE rest PARTITION OF root DEFAULT; CREATE INDEX ON ten (v)",
+        steps: &[
+            "ALTER TABLE root ALTER v TYPE bigint",
+            "GRANT SELECT ON rest TO PUBLIC",
+        ],
+        marks: "",
+    },
 ];

@@ -11,7 +11,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::moment;
 
     use crate::ddl::random::long::attempt;
     use crate::ddl::{assert_same, replicating};
@@ -103,22 +103,6 @@ mod long {
         }
     }
 
-    /// Waits until an inventory has the file of partition `side`, if its root is published. `wait`
-    /// does not wait for an inventory that marks nothing.
-    async fn await_listed_file(bed: &Bed) {
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-        let file = publisher.value("SELECT pg_relation_filenode('side')").await;
-        let is_listed = format!(
-            "SELECT EXISTS (
-                 SELECT FROM walbraid.inventories,
-                     CAST(convert_from(baseline, 'UTF8') AS jsonb) AS stored
-                 WHERE stored @? '$.**.members[*] ? (@.file == {file})'
-                     OR NOT stored @? '$.**.members[*].root')"
-        );
-        let is_stored = async || subscriber.holds(&is_listed).await.then_some(());
-        until("the partition's file is listed", PATIENCE, is_stored).await;
-    }
-
     async fn assert_archived(bed: &Bed, pipeline: &Pipeline, purged: &BTreeSet<String>) {
         pipeline.catch_up().await;
         let expected = &read_rows(&bed.publisher().await).await | purged;
@@ -151,11 +135,6 @@ mod long {
             let purge = "DELETE FROM @ WHERE tag % 11 = {0|1|2|3|4|5|6|7|8|9} AND part = {0|-1}";
             let script = choose(&[WRITES, purge, template].join("\n"), &mut random);
             let script = script.replace('@', table).replace('#', &step.to_string());
-            // A rewrite between the same two polls hides a partition's TRUNCATE.
-            if template == TRUNCATE {
-                pipeline.catch_up().await;
-                await_listed_file(&bed).await;
-            }
             run_script(&publisher, &script, &mut purged).await;
             // Nothing tells an archived row from one that an UPDATE names only by its new key.
             if template == TRUNCATE || is_archive && template == NEW_KEY {
