@@ -2,7 +2,8 @@
 //!
 //! The stream keeps an equal table equal, so only another writer on the subscriber can change that.
 //! No quick test finds every such write. The statistics of both servers show those that the
-//! publisher's writes cannot explain.
+//! publisher's writes cannot explain. A new file on the publisher can hide a change that the stream
+//! lacks, such as the TRUNCATE of a partition before a rewrite.
 
 use std::collections::HashMap;
 use std::time::SystemTime;
@@ -56,10 +57,11 @@ impl ActivityList {
             read_side(&pair.control, &plans, 1)
         )?;
         let combine = |plan: &&ComparisonPlan| {
-            let target = targets.get(&plan.oids[1])?;
+            let (source, target) = (sources.get(&plan.oids[0])?, targets.get(&plan.oids[1])?);
+            let files: [Vec<Oid>; 2] = [target.get("files"), source.get("files")];
             let activity = TableActivity {
-                files: target.get("files"),
-                publisher_writes: sources.get(&plan.oids[0])?.get("writes"),
+                files: files.concat(),
+                publisher_writes: source.get("writes"),
                 subscriber_writes: target.get("writes"),
             };
             Some((plan.oids[1], activity))

@@ -22,7 +22,7 @@ VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING";
 /// The facts about a table that change when it is written to.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TableActivity {
-    /// The file nodes of the subscriber's table and its partitions.
+    /// The file nodes of the table and its partitions: the subscriber's, then the publisher's.
     pub files: Vec<Oid>,
     /// The rows inserted, updated and deleted, according to the server's statistics.
     pub publisher_writes: i64,

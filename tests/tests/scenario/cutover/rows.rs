@@ -113,4 +113,27 @@ mod long {
         assert_has(&report["steps"].to_string(), &["not read again: 1 table"]);
         pipeline.await_end().await;
     }
+
+    #[tokio::test]
+    async fn a_recent_result_does_not_hide_a_loss_that_the_polls_missed() {
+        let bed = Bed::new().await;
+        create_slow_table(&bed).await;
+        let mut pipeline = bed.pipeline().await;
+        cut_over(&pipeline, &["--check"], 0).await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let publisher = bed.publisher().await;
+        for step in [
+            "ALTER TABLE slow SET UNLOGGED",
+            "DELETE FROM slow WHERE id = 1",
+            "ALTER TABLE slow SET LOGGED",
+            "VACUUM FULL slow",
+        ] {
+            publisher.run(step).await;
+        }
+        pipeline.start_producer();
+        pipeline.catch_up().await;
+        let refusal = cut_over(&pipeline, &[], 8).await;
+        assert_has(&refusal, &["0 changed, 0 missing, 1 extra", "NOT safe"]);
+        pipeline.terminate().await;
+    }
 }
