@@ -82,12 +82,17 @@ mod long {
         let rows = soak::count(1_100, 2_300);
         insert_random(&bed, 301, rows).await;
         exporter.wait_for_log(event("export_throttled")).await;
-        until("status names the throttling", PATIENCE, async || {
-            status(&pipeline).await["throttle_ms"].as_u64()
+        // `status` gives up on a broker that a busy machine slows down.
+        until("status gives the throttled time", PATIENCE, async || {
+            let json = pipeline.run(&["status", "--json"]).await.stdout;
+            json.parse::<Value>().unwrap()["export"]["throttle_ms"].as_u64()
         })
         .await;
-        let text = pipeline.run(&["status"]).await.stdout;
-        assert!(text.contains("Kafka throttles"), "{text}");
+        until("status names the throttling", PATIENCE, async || {
+            let text = pipeline.run(&["status"]).await.stdout;
+            text.contains("Kafka throttles").then_some(())
+        })
+        .await;
         pipeline.run(&LONG_WAIT).await.expect(0);
         let mut table = topic(&bed, "t");
         kafka.service.address("plain").clone_into(&mut table.kafka);

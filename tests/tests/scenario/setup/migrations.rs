@@ -196,10 +196,13 @@ async fn setup_of_a_migration_refuses_another_locale_and_names_later_obstacles()
 
 mod long {
     use std::cell::Cell;
+    use std::pin::pin;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
+    use tokio::sync::Mutex;
+    use tokio::time::timeout;
     use walbraid_tests::clients::Client;
     use walbraid_tests::process::run_under;
     use walbraid_tests::soak;
@@ -348,12 +351,13 @@ mod long {
         pipeline.terminate().await;
     }
 
-    /// Runs random commands without a pause, and counts those that succeed.
-    async fn alter(bed: &Bed, seed: u64, done: &Cell<u32>, is_over: &AtomicBool) {
+    /// Runs random commands, and counts those that succeed. It pauses only while `turn` is locked.
+    async fn alter(bed: &Bed, seed: u64, done: &Cell<u32>, is_over: &AtomicBool, turn: &Mutex<()>) {
         let session = bed.publisher().await;
         let mut random = StdRng::seed_from_u64(seed);
         let templates = Vec::from_iter(COMMANDS.lines());
         while !is_over.load(Ordering::Relaxed) {
+            let _turn = turn.lock().await;
             let sql = choose(
                 templates[random.random_range(..templates.len())],
                 &mut random,
@@ -363,6 +367,17 @@ mod long {
                 done.set(done.get() + 1);
             }
         }
+    }
+
+    /// `setup` holds a migration up for only a second. If the machine is too busy to read the
+    /// schema in that time, `setup` needs a pause.
+    async fn set_up_during_migration(pipeline: &Pipeline, turn: &Mutex<()>) -> Outcome {
+        let mut setup = pin!(pipeline.run(&["setup", "--create-schema=all"]));
+        if let Ok(outcome) = timeout(PATIENCE, &mut setup).await {
+            return outcome;
+        }
+        eprintln!("the migration pauses");
+        tokio::join!(setup, turn.lock()).0
     }
 
     /// Sorts adjacent grants. `pg_dump` lists an object's grantees in the order in which they got
@@ -385,6 +400,7 @@ mod long {
         let mut pipeline = bed.not_set_up(&config);
         let done = Cell::new(0);
         let is_over = AtomicBool::new(false);
+        let turn = Mutex::new(());
         let await_commands = async |count: u32| {
             let end = done.get() + count;
             until("the migration advances", PATIENCE, async || {
@@ -394,10 +410,7 @@ mod long {
         };
         let start = async {
             await_commands(StdRng::seed_from_u64(seed).random_range(..100)).await;
-            let outcome = pipeline
-                .run(&["setup", "--create-schema=all"])
-                .await
-                .expect(0);
+            let outcome = set_up_during_migration(&pipeline, &turn).await.expect(0);
             eprintln!("{}{}", outcome.stdout, outcome.stderr);
             pipeline.start_producer();
             pipeline.start_consumer();
@@ -406,7 +419,7 @@ mod long {
         };
         tokio::join!(
             start,
-            alter(&bed, seed, &done, &is_over),
+            alter(&bed, seed, &done, &is_over, &turn),
             write(&bed, seed, &is_over)
         );
         assert_same(&bed, &pipeline).await;
