@@ -41,7 +41,7 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
     let mut comparison = InventoryComparison {
         old: &old.publications,
         new: &new.publications,
-        not_truncated: list_not_truncated(old, new),
+        truncated: list_truncated(old, new),
         found: Vec::new(),
     };
     for was in old.members.iter().filter(|was| !was.routes.is_empty()) {
@@ -83,27 +83,41 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
     comparison.found
 }
 
-/// The targets whose partitions cannot all owe their files to a TRUNCATE or a rewrite of the root.
-/// Either gives all partitions their new files in one transaction.
-fn list_not_truncated<'a>(old: &Inventory, new: &'a Inventory) -> HashSet<&'a TableName> {
-    let mut targets = HashSet::new();
+/// The members whose new files may come from a TRUNCATE that did not name their root. A TRUNCATE or
+/// rewrite of the root gives all partitions their new files in one transaction.
+fn list_truncated(old: &Inventory, new: &Inventory) -> HashSet<u32> {
+    let mut not_truncated = HashSet::new();
     let mut truncations = HashMap::new();
     for now in &new.members {
         if now.storage == Storage::Truncated
             && *truncations.entry(now.target()).or_insert(now.file_xid) != now.file_xid
         {
-            targets.insert(now.target());
+            not_truncated.insert(now.target());
         }
     }
+    let mut with_older_file = HashSet::new();
     for now in &new.members {
+        let Some(was) = old.find_member(now.oid) else {
+            continue;
+        };
         let precedes = |xid: &u32| now.file_xid.wrapping_sub(*xid).cast_signed() < 0;
-        let has_older_file =
-            now.file_xid != 0 && truncations.get(now.target()).is_some_and(precedes);
-        if (old.find_member(now.oid)).is_some_and(|was| was.file == now.file || has_older_file) {
-            targets.insert(now.target());
+        if was.file == now.file {
+            not_truncated.insert(now.target());
+        } else if now.file_xid != 0 && truncations.get(now.target()).is_some_and(precedes) {
+            with_older_file.insert(now.target());
         }
     }
-    targets
+    // The mark deletes a partition's local rows too. An older file says nothing against a sibling
+    // that VACUUM FULL has found empty.
+    let is_truncated = |now: &&Member| match now.storage {
+        Storage::Truncated if with_older_file.contains(now.target()) => true,
+        Storage::Truncated | Storage::Refilled | Storage::Emptied => {
+            not_truncated.contains(now.target())
+        }
+        Storage::Rewritten | Storage::Other => false,
+    };
+    let truncated = new.members.iter().filter(is_truncated);
+    truncated.map(|now| now.oid).collect()
 }
 
 const REWRITTEN: &str = "was rewritten and may have been unlogged for a time";
@@ -111,8 +125,8 @@ const REWRITTEN: &str = "was rewritten and may have been unlogged for a time";
 struct InventoryComparison<'a> {
     old: &'a [Publication],
     new: &'a [Publication],
-    /// Targets that were not truncated as a whole.
-    not_truncated: HashSet<&'a TableName>,
+    /// The result of [`list_truncated`].
+    truncated: HashSet<u32>,
     found: Vec<Difference<'a>>,
 }
 
@@ -178,9 +192,7 @@ impl<'a> InventoryComparison<'a> {
         match now.storage {
             _ if was.file == now.file => {}
             Storage::Rewritten => self.add(now, &MarkCause::Interrupted, REWRITTEN, None),
-            Storage::Truncated | Storage::Refilled | Storage::Emptied
-                if now.root.is_some() && self.not_truncated.contains(now.target()) =>
-            {
+            _ if now.root.is_some() && self.truncated.contains(&now.oid) => {
                 self.add(
                     now,
                     &MarkCause::Truncated,
@@ -250,22 +262,21 @@ mod tests {
     }
 
     #[test]
-    fn a_root_was_not_truncated_if_a_partition_has_an_older_file_than_a_truncated_one() {
+    fn a_truncated_partition_is_found_unless_its_root_can_explain_it() {
         use Storage::{Emptied, Other, Truncated};
         let old = build_inventory([Other; 2], [0, 0]);
-        for (case, sibling, xids, is_separate) in [
-            ("the sibling is untouched", Other, [20, 0], true),
-            ("the root was truncated", Truncated, [20, 20], false),
-            ("both were truncated", Truncated, [20, 21], true),
-            ("the root was rewritten", Other, [20, 20], false),
-            ("after a rewrite", Other, [20, 19], true),
-            ("after a rewrite and a wraparound", Other, [3, !0], true),
-            ("after a vacuumed TRUNCATE", Emptied, [20, 19], true),
-            ("before the sibling's VACUUM FULL", Emptied, [20, 21], false),
+        for (case, sibling, xids, expected) in [
+            ("the sibling is untouched", Other, [20, 0], vec![0]),
+            ("the root was truncated", Truncated, [20, 20], vec![]),
+            ("both were truncated", Truncated, [20, 21], vec![0, 1]),
+            ("the root was rewritten", Other, [20, 20], vec![]),
+            ("after a rewrite", Other, [20, 19], vec![0]),
+            ("after a rewrite and a wraparound", Other, [3, !0], vec![0]),
+            ("after VACUUM FULL", Emptied, [20, 19], vec![0]),
+            ("before VACUUM FULL", Emptied, [20, 21], vec![]),
         ] {
-            let new = build_inventory([Truncated, sibling], xids);
-            let found = list_not_truncated(&old, &new);
-            assert_eq!(!found.is_empty(), is_separate, "{case}");
+            let found = list_truncated(&old, &build_inventory([Truncated, sibling], xids));
+            assert_eq!(found, HashSet::from_iter(expected), "{case}");
         }
     }
 }
