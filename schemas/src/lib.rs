@@ -23,6 +23,7 @@ pub mod sql;
 pub mod table;
 pub mod table_sync;
 pub mod text;
+pub mod xid;
 
 pub use envelope::{
     Body, Change, Claim, Envelope, Fragment, Heartbeat, LinkKind, OldKind, OldTuple, Origin, Part,

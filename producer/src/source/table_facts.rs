@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use walbraid_schemas::Table;
 use walbraid_schemas::table::facts::{QUERY, TableFacts};
+use walbraid_schemas::{Table, xid};
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
@@ -43,7 +43,7 @@ struct RecentFacts {
 
 impl RecentFacts {
     fn covers(&self, xid: u32) -> bool {
-        xid.wrapping_sub(self.oldest_xid).cast_signed() < 0 && self.read_at.elapsed() < RECENT_TIME
+        xid::precedes(xid, self.oldest_xid) && self.read_at.elapsed() < RECENT_TIME
     }
 }
 

@@ -3,7 +3,7 @@
 //! The publisher's snapshots do not see such a commit. The consumer notices that only while it
 //! remembers the transaction, so long waits are looked up on the publisher.
 
-use walbraid_schemas::Stop;
+use walbraid_schemas::{Stop, xid};
 
 use super::side::VerifySide;
 use super::snapshot;
@@ -51,8 +51,7 @@ impl StandbyWaiters {
             return Ok(None);
         }
         let (xmax, in_progress) = snapshot::transactions(publisher).await?;
-        let is_hidden =
-            |xid: u32| xid.wrapping_sub(xmax).cast_signed() >= 0 || in_progress.contains(&xid);
+        let is_hidden = |xid: u32| !xid::precedes(xid, xmax) || in_progress.contains(&xid);
         Ok(self
             .0
             .iter()

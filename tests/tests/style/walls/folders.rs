@@ -13,7 +13,7 @@ use crate::text::{check, require_paths, rust};
 const LAYERS: &[(&str, &str)] = &[
     (
         "schemas/src",
-        "incarnation lsn process sql < avro error < table < text < row < envelope \
+        "incarnation lsn process sql xid < avro error < table < text < row < envelope \
          < chain exclusion schema_map < inventory < ddl table_sync",
     ),
     (

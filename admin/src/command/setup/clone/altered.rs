@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::{Inventory, Member};
+use walbraid_schemas::{Stop, xid};
 
 use crate::servers::session::Session;
 
@@ -24,7 +24,7 @@ impl TableStorage {
     /// Another file alone proves nothing, because the publisher may have replaced its own. The
     /// clone's own transactions are younger than all that it has inherited.
     fn is_altered(&self, on_publisher: &Member, inherited_xids: &[u32]) -> bool {
-        let is_younger = |other: &u32| self.xid.wrapping_sub(*other).cast_signed() > 0;
+        let is_younger = |other: &u32| xid::precedes(*other, self.xid);
         let is_rewritten = self.file != on_publisher.oid
             && self.file != on_publisher.file
             && inherited_xids.iter().all(is_younger);

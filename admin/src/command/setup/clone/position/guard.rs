@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use walbraid_producer::join::NearbyCommit;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind, xid};
 
 use crate::servers::session::Session;
 
@@ -72,8 +72,7 @@ impl CommitMismatch {
         }
         // A clone at the LSN cannot reuse an ID that was assigned before the LSN.
         let began_before = |commit: &NearbyCommit| {
-            let is_younger =
-                |one: &NearbyCommit| one.xid.wrapping_sub(commit.xid).cast_signed() > 0;
+            let is_younger = |one: &NearbyCommit| xid::precedes(commit.xid, one.xid);
             commit.commit_lsn <= lsn || below.iter().any(is_younger)
         };
         let present = above
