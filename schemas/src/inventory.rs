@@ -224,7 +224,13 @@ pub struct Member {
     /// set it only for [`Storage::Truncated`].
     #[serde(default, rename = "truncated_by")]
     pub file_xid: u32,
-    /// What created that file.
+    /// Whether an index or the TOAST table of such a partition got its file right after that one.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub has_adjacent_files: bool,
+    /// For a partition of `root`, the OID of its tablespace, or 0 for the database's.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub tablespace: u32,
+    /// What created its file.
     pub storage: Storage,
     /// Its published columns, without generated ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

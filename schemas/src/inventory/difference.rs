@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::{Entry, Inventory, Member, Publication, Storage, TableName};
 use crate::inventory::mark_cause::MarkCause;
+use crate::xid;
 
 /// A change on the publisher that may have left a subscriber's table out of sync.
 #[derive(Clone, Debug, PartialEq)]
@@ -100,15 +101,14 @@ fn list_truncated(old: &Inventory, new: &Inventory) -> HashSet<u32> {
         let Some(was) = old.find_member(now.oid) else {
             continue;
         };
-        let precedes = |xid: &u32| now.file_xid.wrapping_sub(*xid).cast_signed() < 0;
+        let precedes = |other: &u32| xid::precedes(now.file_xid, *other);
         if was.file == now.file {
             not_truncated.insert(now.target());
         } else if now.file_xid != 0 && truncations.get(now.target()).is_some_and(precedes) {
             with_older_file.insert(now.target());
         }
     }
-    // The mark deletes a partition's local rows too. An older file says nothing against a sibling
-    // that VACUUM FULL has found empty.
+    // An older file says nothing against a sibling that VACUUM FULL has found empty.
     let is_truncated = |now: &&Member| match now.storage {
         Storage::Truncated if with_older_file.contains(now.target()) => true,
         Storage::Truncated | Storage::Refilled | Storage::Emptied => {
@@ -118,6 +118,16 @@ fn list_truncated(old: &Inventory, new: &Inventory) -> HashSet<u32> {
     };
     let truncated = new.members.iter().filter(is_truncated);
     truncated.map(|now| now.oid).collect()
+}
+
+impl Member {
+    /// Whether only a TRUNCATE explains the new file of a partition that may have been truncated
+    /// since `was`. VACUUM FULL also leaves an empty partition with a new, empty file, and SET
+    /// TABLESPACE leaves a new file without a row estimate if there was none.
+    pub fn shows_truncate_since(&self, was: &Self) -> bool {
+        self.tablespace == was.tablespace
+            && (self.storage == Storage::Truncated || self.has_adjacent_files)
+    }
 }
 
 const REWRITTEN: &str = "was rewritten and may have been unlogged for a time";

@@ -175,6 +175,14 @@ impl Baseline {
             remedy,
             ..
         } = difference;
+        let was = old.find_member(member.oid);
+        // The copy for a `truncated` mark deletes the partition's local rows, so it needs a proof.
+        let is_proven = was.is_some_and(|was| member.shows_truncate_since(was));
+        let cause = if MarkCause::from_name(cause) == MarkCause::Truncated && !is_proven {
+            MarkCause::Interrupted.name()
+        } else {
+            cause
+        };
         let (name, target) = (&member.table, member.target().clone());
         let mut mark = match member.root {
             Some(_) => {
@@ -185,7 +193,7 @@ impl Baseline {
         };
         // The subscriber may have created its copy after the baseline was taken.
         let copy = self.copies.get(&member.oid).copied();
-        let copy = copy.or_else(|| namesake(old.find_member(member.oid)?, local));
+        let copy = copy.or_else(|| namesake(was?, local));
         mark.until = match remedy {
             Some(Remedy::Remove) => {
                 // A subscriber without the table has no stale rows.

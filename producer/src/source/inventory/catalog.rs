@@ -52,6 +52,9 @@ pub(super) struct CatalogTable {
     pub(super) file: u32,
     /// The transaction that gave a partition a new file, or else 0.
     pub(super) file_xid: u32,
+    /// The result of [`ADJACENT_FILES`] for a partition with a new file.
+    pub(super) has_adjacent_files: bool,
+    pub(super) tablespace: u32,
     /// TRUNCATE resets the row estimate; VACUUM FULL and CLUSTER set it.
     pub(super) has_estimate: bool,
     /// It was created with PARTITION OF and has never been detached.
@@ -130,6 +133,14 @@ select f.xmin::text::oid from pg_class f
  where f.oid = any (c.oid || array(select indexrelid from pg_index where indrelid = c.oid))
    and f.relispartition
  order by age(f.xmin) desc limit 1";
+
+/// Whether the TOAST table or an index of `c` has one of the two file nodes after that of `c`, as
+/// after TRUNCATE. A rewrite spends those two OIDs on the row and array types of a transient table.
+const ADJACENT_FILES: &str = "
+select from pg_class f
+ where f.oid = any (c.reltoastrelid
+                    || array(select indexrelid from pg_index where indrelid = c.oid))
+   and f.relfilenode::int8 - c.relfilenode::int8 in (1, 2)";
 
 /// An enum's array type is created with its first labels, and their dependency never changes.
 const LABELS: &str = "
@@ -342,7 +353,9 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
                         and g.attgenerated = 's' offset 0) as has_generated,
                 case when c.relispartition then ({BOUNDS}) end as bounds,
                 case when c.relispartition and c.relfilenode <> c.oid then ({FILE_XID})
-                     else 0 end as file_xid
+                     else 0 end as file_xid,
+                case when c.relispartition and c.relfilenode <> c.oid then exists ({ADJACENT_FILES})
+                     else false end as has_adjacent_files, c.reltablespace
            from pg_class c
            join pg_namespace n on n.oid = c.relnamespace
            join pg_attribute a on a.attrelid = c.oid and a.attnum = -1
@@ -365,6 +378,8 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             is_logged: row.try_get(6)?,
             file: row.try_get(7)?,
             file_xid: row.try_get("file_xid")?,
+            has_adjacent_files: row.try_get("has_adjacent_files")?,
+            tablespace: row.try_get("reltablespace")?,
             has_estimate: row.try_get(8)?,
             is_original_partition: row.try_get(9)?,
             last_column: row.try_get("relnatts")?,

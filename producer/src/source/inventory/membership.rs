@@ -45,6 +45,7 @@ pub(super) fn of(
         table: table.name.clone(),
         root: (target > 0).then(|| lineage[target].name.clone()),
         root_oid: (target > 0).then(|| lineage[target].oid),
+        tablespace: if target > 0 { table.tablespace } else { 0 },
         ..Member::default()
     };
     (member.last_column, member.added_key) = (table.last_column, table.added_key);

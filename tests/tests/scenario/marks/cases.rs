@@ -388,6 +388,13 @@ pub(super) const CASES: &[Case] = &[
         marks: "root:truncated",
     },
     Case {
+        name: "vacuumed_empty_partition",
+        before: "ALTER PUBLICATION listed ADD TABLE root;
+         CREATE TABLE rest PARTITION OF root DEFAULT",
+        steps: &["VACUUM FULL rest"],
+        marks: "root:interrupted",
+    },
+    Case {
         name: "truncated_after_root",
         before: "ALTER PUBLICATION listed ADD TABLE root",
         steps: &[

@@ -3,6 +3,7 @@
 mod commands;
 mod histories;
 mod migrations;
+mod partition_files;
 mod random;
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
