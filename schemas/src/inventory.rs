@@ -224,13 +224,14 @@ pub struct Member {
     /// set it only for [`Storage::Truncated`].
     #[serde(default, rename = "truncated_by")]
     pub file_xid: u32,
-    /// Whether an index or the TOAST table of such a partition got its file right after that one.
+    /// For a partition of `root` with a new file, whether an index or the TOAST table has one of
+    /// the two file nodes after `file`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub has_adjacent_files: bool,
     /// For a partition of `root`, the OID of its tablespace, or 0 for the database's.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub tablespace: u32,
-    /// What created its file.
+    /// The kind of command that created the table's current file.
     pub storage: Storage,
     /// Its published columns, without generated ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -54,6 +54,7 @@ pub(super) struct CatalogTable {
     pub(super) file_xid: u32,
     /// The result of [`ADJACENT_FILES`] for a partition with a new file.
     pub(super) has_adjacent_files: bool,
+    /// The OID of the table's tablespace, or 0 for the database's default.
     pub(super) tablespace: u32,
     /// TRUNCATE resets the row estimate; VACUUM FULL and CLUSTER set it.
     pub(super) has_estimate: bool,
