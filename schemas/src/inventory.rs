@@ -224,13 +224,16 @@ pub struct Member {
     /// set it only for [`Storage::Truncated`].
     #[serde(default, rename = "truncated_by")]
     pub file_xid: u32,
-    /// For a partition of `root` with a new file, whether an index or the TOAST table has one of
-    /// the two file nodes after `file`.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub has_adjacent_files: bool,
+    /// For a partition of `root` with a new file, whether its indexes and TOAST table prove a
+    /// TRUNCATE. `None` if it has neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_truncate_proof: Option<bool>,
     /// For a partition of `root`, the OID of its tablespace, or 0 for the database's.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub tablespace: u32,
+    /// For a partition of `root`, the OID of its access method, or 0 for `heap`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub access_method: u32,
     /// The kind of command that created the table's current file.
     pub storage: Storage,
     /// Its published columns, without generated ones.

@@ -122,11 +122,21 @@ fn list_truncated(old: &Inventory, new: &Inventory) -> HashSet<u32> {
 
 impl Member {
     /// Whether only a TRUNCATE explains the new file of a partition that may have been truncated
-    /// since `was`. VACUUM FULL also leaves an empty partition with a new, empty file, and SET
-    /// TABLESPACE leaves a new file without a row estimate if there was none.
+    /// since `was`. VACUUM FULL also leaves an empty partition with a new, empty file, and ALTER
+    /// TABLE can leave a new file without a row estimate.
     pub fn shows_truncate_since(&self, was: &Self) -> bool {
+        let is_unaltered = || {
+            self.access_method == was.access_method
+                && self.last_column == was.last_column
+                && (self.list_column_xids()).eq(was.list_column_xids())
+        };
         self.tablespace == was.tablespace
-            && (self.storage == Storage::Truncated || self.has_adjacent_files)
+            && (self.has_truncate_proof)
+                .unwrap_or_else(|| self.storage == Storage::Truncated && is_unaltered())
+    }
+
+    fn list_column_xids(&self) -> impl Iterator<Item = u32> {
+        self.columns.iter().map(|column| column.xid)
     }
 }
 

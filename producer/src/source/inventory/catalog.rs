@@ -52,10 +52,12 @@ pub(super) struct CatalogTable {
     pub(super) file: u32,
     /// The transaction that gave a partition a new file, or else 0.
     pub(super) file_xid: u32,
-    /// The result of [`ADJACENT_FILES`] for a partition with a new file.
-    pub(super) has_adjacent_files: bool,
+    /// The result of [`TRUNCATE_PROOF`] for a partition with a new file.
+    pub(super) has_truncate_proof: Option<bool>,
     /// The OID of the table's tablespace, or 0 for the database's default.
     pub(super) tablespace: u32,
+    /// The OID of the table's access method, or 0 for `heap`.
+    pub(super) access_method: u32,
     /// TRUNCATE resets the row estimate; VACUUM FULL and CLUSTER set it.
     pub(super) has_estimate: bool,
     /// It was created with PARTITION OF and has never been detached.
@@ -135,13 +137,19 @@ select f.xmin::text::oid from pg_class f
    and f.relispartition
  order by age(f.xmin) desc limit 1";
 
-/// Whether the TOAST table or an index of `c` has one of the two file nodes after that of `c`, as
-/// after TRUNCATE. A rewrite spends those two OIDs on the row and array types of a transient table.
-const ADJACENT_FILES: &str = "
-select from pg_class f
+/// Whether the TOAST table or an index proves that no rewrite created the file of `c`. Null if `c`
+/// has neither. There are two proofs:
+///
+/// - It has one of the next two file nodes. A rewrite spends those OIDs on the row and array types
+///   of a transient table. Other sessions can take them too, so this proof can be missing.
+/// - The TOAST table has a new file, and `c` has no row estimate. A rewrite by ALTER TABLE replaces
+///   the TOAST table, and the other rewrites set the estimate.
+const TRUNCATE_PROOF: &str = "
+select bool_or(f.relfilenode::int8 - c.relfilenode::int8 in (1, 2)
+               or f.relkind = 't' and f.relfilenode <> f.oid and c.reltuples < 0)
+  from pg_class f
  where f.oid = any (c.reltoastrelid
-                    || array(select indexrelid from pg_index where indrelid = c.oid))
-   and f.relfilenode::int8 - c.relfilenode::int8 in (1, 2)";
+                    || array(select indexrelid from pg_index where indrelid = c.oid))";
 
 /// An enum's array type is created with its first labels, and their dependency never changes.
 const LABELS: &str = "
@@ -355,8 +363,10 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
                 case when c.relispartition then ({BOUNDS}) end as bounds,
                 case when c.relispartition and c.relfilenode <> c.oid then ({FILE_XID})
                      else 0 end as file_xid,
-                case when c.relispartition and c.relfilenode <> c.oid then exists ({ADJACENT_FILES})
-                     else false end as has_adjacent_files, c.reltablespace
+                case when c.relispartition and c.relfilenode <> c.oid then ({TRUNCATE_PROOF})
+                     end as has_truncate_proof, c.reltablespace,
+                coalesce(nullif(c.relam, (select oid from pg_am where amname = 'heap')), 0)
+                    as access_method
            from pg_class c
            join pg_namespace n on n.oid = c.relnamespace
            join pg_attribute a on a.attrelid = c.oid and a.attnum = -1
@@ -379,8 +389,9 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             is_logged: row.try_get(6)?,
             file: row.try_get(7)?,
             file_xid: row.try_get("file_xid")?,
-            has_adjacent_files: row.try_get("has_adjacent_files")?,
+            has_truncate_proof: row.try_get("has_truncate_proof")?,
             tablespace: row.try_get("reltablespace")?,
+            access_method: row.try_get("access_method")?,
             has_estimate: row.try_get(8)?,
             is_original_partition: row.try_get(9)?,
             last_column: row.try_get("relnatts")?,

@@ -46,6 +46,7 @@ pub(super) fn of(
         root: (target > 0).then(|| lineage[target].name.clone()),
         root_oid: (target > 0).then(|| lineage[target].oid),
         tablespace: if target > 0 { table.tablespace } else { 0 },
+        access_method: if target > 0 { table.access_method } else { 0 },
         ..Member::default()
     };
     (member.last_column, member.added_key) = (table.last_column, table.added_key);

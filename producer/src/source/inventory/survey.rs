@@ -118,7 +118,7 @@ pub(super) async fn take(
         let has_new_file = table.file != table.oid;
         if has_new_file && member.root.is_some() {
             member.file_xid = table.file_xid;
-            member.has_adjacent_files = table.has_adjacent_files;
+            member.has_truncate_proof = table.has_truncate_proof;
             if !table.has_estimate {
                 member.storage = Storage::Truncated;
             }
@@ -140,7 +140,7 @@ pub(super) async fn take(
                 doubts.file = false;
                 (member.storage, member.first_row) = (known.storage, known.first_row);
                 member.file_xid = known.file_xid;
-                member.has_adjacent_files = known.has_adjacent_files;
+                member.has_truncate_proof = known.has_truncate_proof;
             }
         }
         if let Err(error) = examine(&mut scanner, table, doubts, &mut member).await {
