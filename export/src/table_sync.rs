@@ -130,6 +130,7 @@ impl<'a> CopyExporter<'a> {
         for (table, request) in Vec::from_iter(list_requests(state).map(to_owned)) {
             let entry = self.control.ledger().get(request, &table);
             let failure = entry.and_then(|entry| entry.failure.as_ref());
+            note_snapshot(state, &table, entry.and_then(|entry| entry.copy.as_ref()));
             if keeps_expiring(state, &table) {
                 let mut stop = self.config.side_topics().describe_expiry("exporter");
                 stop.message = format!("cannot copy table {table}: {}", stop.message);
@@ -252,6 +253,16 @@ fn admit_copy(
     }
     request_again(&mut writer.state, &due.table);
     Ok(false)
+}
+
+fn note_snapshot(state: &mut ExportState, table: &TableName, copy: Option<&TableCopy>) {
+    let lsn = copy.map(|copy| copy.lsn);
+    // Each call of `change_table` causes a write of the table's state.
+    if find_copy(state, table).is_some_and(|known| known.snapshot_lsn != lsn)
+        && let Some(known) = &mut state.change_table(table).copy
+    {
+        known.snapshot_lsn = lsn;
+    }
 }
 
 fn is_at_snapshot(state: &ExportState, table: &TableName, copy: &TableCopy) -> bool {

@@ -3,6 +3,7 @@
 //! A mark stays during its repair. The repair clears it only if no further cause has appeared, and
 //! if readers can hold no key that the sweep has missed.
 
+use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::process::shell::shell_word;
 
@@ -124,6 +125,10 @@ pub(super) fn add_mark<'s>(
 pub(super) fn begin_repair(state: &mut ExportState, table: &TableName) {
     let entry = state.change_table(table);
     entry.request_rows();
+    turn_copy_into_repair(entry);
+}
+
+fn turn_copy_into_repair(entry: &mut TableState) {
     entry.has_kept_keys = false;
     if let Some(copy) = &mut entry.copy {
         copy.is_repair = true;
@@ -134,19 +139,21 @@ pub(super) fn begin_repair(state: &mut ExportState, table: &TableName) {
     }
 }
 
-/// Starts a repair that nobody has asked for. The mark only says why, and ends with the repair.
-pub(super) fn repair_unasked(state: &mut ExportState, table: &TableName, reason: &str) {
+/// Starts a repair that nobody has asked for, after a change at `lsn`. The mark only says why, and
+/// ends with the repair.
+pub(super) fn repair_unasked(state: &mut ExportState, table: &TableName, reason: &str, lsn: Lsn) {
     tracing::info!(
         event = "export_again_started",
         "exporting table {table} again: {reason}"
     );
-    let stored = &mut state.change_table(table).mark;
-    let mark = stored.get_or_insert_with(|| TableMark {
+    let entry = state.change_table(table);
+    let mark = entry.mark.get_or_insert_with(|| TableMark {
         reason: reason.to_owned(),
         ..TableMark::default()
     });
     mark.damage = mark.damage.max(MarkDamage::StaleKeys);
-    begin_repair(state, table);
+    entry.request_rows_after(lsn);
+    turn_copy_into_repair(entry);
 }
 
 /// Carries out `export --clear-mark`, which also confirms a rewind.

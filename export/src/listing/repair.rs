@@ -87,7 +87,7 @@ impl TableRepair<'_> {
                 &divergence.reason,
             );
         } else if entry.awaits_all_rows() {
-            self.state.change_table(table).request_rows();
+            self.state.change_table(table).request_rows_after(self.lsn);
         } else if self.config.exports_again_on_rewrite
             && (self.config.exports_existing_rows || entry.has_exported_rows())
         {
@@ -125,7 +125,7 @@ impl TableRepair<'_> {
             && !config.is_outbox(table)
             && self.find_table(table).is_some_and(is_repairable)
         {
-            repair_unasked(self.state, table, &divergence.reason);
+            repair_unasked(self.state, table, &divergence.reason, self.lsn);
         } else {
             self.repair_table(table, divergence);
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use walbraid_schemas::Lsn;
 
 use super::SweepOutcome;
 
@@ -19,6 +20,9 @@ pub(crate) struct CopyState {
     pub(crate) is_first: bool,
     /// The id of the copy that `chunks` and `rows` belong to.
     pub(crate) copy: String,
+    /// The snapshot of the producer's copy, as last seen in the control topic. It is not stored.
+    #[serde(skip)]
+    pub(crate) snapshot_lsn: Option<Lsn>,
     /// One bit for each chunk that has been exported.
     pub(crate) chunks: Vec<u64>,
     /// The exported rows of each chunk that has been committed in part.

@@ -139,6 +139,16 @@ impl TableState {
         self.dropped_columns.clear();
     }
 
+    /// Like [`Self::request_rows`], but keeps a copy whose snapshot follows `lsn`. Otherwise, an
+    /// export that lags could give up every copy at a change before its snapshot.
+    pub(crate) fn request_rows_after(&mut self, lsn: Lsn) {
+        if self.copy.as_ref().and_then(|copy| copy.snapshot_lsn) > Some(lsn) {
+            self.dropped_columns.clear();
+        } else {
+            self.request_rows();
+        }
+    }
+
     /// Whether its existing rows have been exported or asked for.
     pub(crate) fn has_exported_rows(&self) -> bool {
         self.copy.is_some() || self.rows_lsn.is_some() || !self.copied_lsn.is_invalid()

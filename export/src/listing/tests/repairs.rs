@@ -6,7 +6,7 @@ use walbraid_schemas::Lsn;
 use super::Decision::{self, Deferred, Mark, Nothing, Rows, RowsAndMark};
 use super::{Edit, OID, TestExport, build_member, name_table, parse_pattern};
 use crate::listing::repair::{ColumnChange, TableRepair};
-use crate::state::{TableDivergence, TableListing};
+use crate::state::{CopyState, TableDivergence, TableListing};
 
 fn begin_repair(export: &mut TestExport) -> TableRepair<'_> {
     TableRepair {
@@ -163,6 +163,33 @@ fn a_table_is_exported_again_once_a_column_is_no_longer_hidden() {
             export.change_table().copy = None;
             export.follow_members(vec![build_member(OID, "t")]);
             assert_eq!(export.read_decision("t"), Nothing);
+        }
+    }
+}
+
+#[test]
+fn a_migration_or_a_truncate_replaces_a_copy_unless_its_snapshot_is_later() {
+    let snapshots = [
+        (None, false),
+        (Some(149), false),
+        (Some(150), false),
+        (Some(151), true),
+    ];
+    for is_truncate in [false, true] {
+        for (snapshot, is_kept) in snapshots {
+            let mut export = TestExport::with_table();
+            let mut copy = CopyState::request(false);
+            copy.snapshot_lsn = snapshot.map(Lsn);
+            export.change_table().copy = Some(copy.clone());
+            let (mut repair, table) = (begin_repair(&mut export), name_table("t"));
+            if is_truncate {
+                repair.repair_keys(&table, TableDivergence::of_stale_rows("a"));
+            } else {
+                repair.follow_column(&table, "w", ColumnChange::Defaulted);
+            }
+            let after = export.change_table().copy.take().unwrap();
+            assert_eq!(after.request == copy.request, is_kept, "{snapshot:?}");
+            assert_eq!(after.is_repair, is_truncate, "{snapshot:?}");
         }
     }
 }

@@ -133,7 +133,78 @@ async fn work_tables_and_scratch_tables_get_no_topic_and_stop_nothing() {
 }
 
 mod long {
+    use std::time::Duration;
+
+    use walbraid_tests::process::signal_process;
+    use walbraid_tests::wait::{PATIENCE, moment, until};
+
     use super::*;
+    use crate::export::reader::assert_adds_up;
+
+    /// Nothing shows when the exporter has found a copy in the control topic.
+    const CONTROL_DELAY: Duration = Duration::from_secs(5);
+
+    /// Pairs of changes that each need the table's rows again.
+    const CHANGE_PAIRS: [[&str; 2]; 2] = [
+        [
+            "ALTER TABLE t ADD a int DEFAULT 1",
+            "ALTER TABLE t ADD b int DEFAULT 2",
+        ],
+        [
+            "TRUNCATE t; INSERT INTO t VALUES (3, 'd')",
+            "TRUNCATE t; INSERT INTO t VALUES (4, 'e')",
+        ],
+    ];
+
+    #[tokio::test]
+    async fn an_export_that_lags_keeps_a_copy_that_already_has_the_next_change() {
+        let bed = Bed::new().await;
+        let (publisher, _topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
+        publisher
+            .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a'), (2, 'b')"))
+            .await;
+        let mut config = alone(&bed);
+        config.text("ddl", "mode", "replicate");
+        config.text("export", "on_rewrite", "again");
+        let pipeline = bed.set_up(&config).await;
+        let process = start(&pipeline, "run");
+        publisher.run("UPDATE t SET v = 'c' WHERE id = 1").await;
+        wait(&pipeline).await;
+        let count = |name| process.count_in_log(event(name));
+        let await_more = async |name, before| {
+            until(name, PATIENCE, async || {
+                (count(name) > before).then_some(())
+            })
+            .await;
+        };
+        let walsender = format!(
+            "SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'",
+            bed.name
+        );
+
+        let (blocker, mut copy_counts) = (bed.publisher().await, Vec::new());
+        for [first, second] in CHANGE_PAIRS {
+            let (requests, copies) = (count("export_again_started"), count("table_read_started"));
+            // The snapshot waits for this transaction.
+            blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
+            publisher.run(first).await;
+            await_more("export_again_started", requests).await;
+            let pid = publisher.value(&walsender).await.parse().unwrap();
+            signal_process(pid, "STOP");
+            publisher.run(second).await;
+            blocker.run("COMMIT").await;
+            await_more("table_read_started", copies).await;
+            moment(CONTROL_DELAY).await;
+            signal_process(pid, "CONT");
+
+            wait(&pipeline).await;
+            assert_adds_up(&bed, &["t"]).await;
+            copy_counts.push(count("table_read_started") - copies);
+        }
+        assert_eq!(copy_counts, [1, 1]);
+        assert_eq!(read_marks(&pipeline).await, [].into());
+        process.terminate().await;
+    }
 
     #[tokio::test]
     async fn a_listed_table_that_is_dropped_before_its_key_is_read_has_its_events() {
