@@ -150,6 +150,7 @@ impl<'a> LoadCoordinator<'a> {
         let mut expects_repairs = false;
         let mut ticked_at = Instant::now();
         let mut has_job_ended = false;
+        let mut had_work = false;
         loop {
             if Instant::now() >= tick_at {
                 if Instant::now() >= survey_at {
@@ -160,6 +161,11 @@ impl<'a> LoadCoordinator<'a> {
                 let has_work = in_time(limit, self.refresh()).await?;
                 let tick = (10 * began.elapsed()).clamp(TICK_MIN, TICK_MAX);
                 self.exchange().await?;
+                if has_work && !std::mem::replace(&mut had_work, true) {
+                    // A copy may remove the rows that have made a statement fail.
+                    let stream = &self.context.stream.name;
+                    in_time(limit, deferred::clear_errors_until_ready(&self.sql, stream)).await?;
+                }
                 if !has_work && !expects_repairs {
                     return self.finish(failed_ddl).await;
                 }
@@ -217,11 +223,8 @@ impl<'a> LoadCoordinator<'a> {
 
     async fn finish(mut self, failed_ddl: &mut FailedDdlRetry) -> Result<(), Failure> {
         let context = self.context;
-        in_time(
-            context.answer_limit(),
-            store::update_metrics(&self.sql, context),
-        )
-        .await?;
+        // If a table was marked during its copy, the statements must wait for the next one.
+        in_time(context.answer_limit(), self.survey()).await?;
         if let Some(session) = self.sessions.take(context).await? {
             ddl_order::run_all(&session.sql, &mut self.sessions, context).await?;
             failed_ddl.run(&session.sql, context).await?;

@@ -360,6 +360,16 @@ pub async fn clear_errors(sql: &Sql, stream: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Like [`clear_errors`], for the statements that wait until all tables are ready.
+pub async fn clear_errors_until_ready(sql: &Sql, stream: &str) -> Result<(), Failure> {
+    let update = format!(
+        "UPDATE walbraid.deferred_ddl_writer SET error = NULL
+         WHERE stream = $1 AND error IS NOT NULL AND table_name IS NULL AND NOT ({IS_BUILD})"
+    );
+    sql.execute(&update, &[&stream]).await?;
+    Ok(())
+}
+
 /// Whether a statement is still stored.
 pub async fn exists(sql: &Sql, id: i32) -> Result<bool, Failure> {
     let select = "SELECT FROM walbraid.deferred_ddl_writer WHERE id = $1";

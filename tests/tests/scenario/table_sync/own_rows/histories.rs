@@ -135,6 +135,11 @@ mod long {
             let purge = "DELETE FROM @ WHERE tag % 11 = {0|1|2|3|4|5|6|7|8|9} AND part = {0|-1}";
             let script = choose(&[WRITES, purge, template].join("\n"), &mut random);
             let script = script.replace('@', table).replace('#', &step.to_string());
+            if template == TRUNCATE {
+                // A check of the truncated rows can precede the producer's poll. It is repeated.
+                let failed = event("deferred_ddl_failed").with("of relation \"side\"");
+                pipeline.consumer().expect_in_log(failed);
+            }
             run_script(&publisher, &script, &mut purged).await;
             // Nothing tells an archived row from one that an UPDATE names only by its new key.
             if template == TRUNCATE || is_archive && template == NEW_KEY {

@@ -89,6 +89,25 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_constraint_that_has_failed_is_checked_again_after_a_copy() {
+        let bed = Bed::new().await;
+        let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
+        let local = "INSERT INTO keyed VALUES (9, -9)";
+        bed.subscriber().await.run(local).await;
+        let failed = event("deferred_ddl_failed");
+        pipeline.consumer().expect_in_log(failed.clone());
+        migrate(
+            &bed.publisher().await,
+            "ALTER TABLE keyed ADD CHECK (n > 0)",
+        )
+        .await;
+        pipeline.consumer().wait_for_log(failed).await;
+        pipeline.run(&["resync", "keyed", "--yes"]).await.expect(0);
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn equal_numbers_of_rows_do_not_let_a_migration_remove_a_local_row() {
         let bed = Bed::new().await;
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
