@@ -34,7 +34,7 @@ async fn lane(config: &Path, code: i32) -> Value {
 
 #[tokio::test]
 async fn a_slot_that_was_there_before_is_refused_by_check_too() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let config = bed.write(&bed.config(), "walbraid");
     let publisher = bed.publisher().await;
@@ -52,7 +52,7 @@ async fn a_slot_that_was_there_before_is_refused_by_check_too() {
 
 #[tokio::test]
 async fn a_slot_that_was_moved_is_refused_before_a_producer_is_started() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
@@ -69,7 +69,7 @@ async fn a_slot_that_was_moved_is_refused_before_a_producer_is_started() {
 
 #[tokio::test]
 async fn a_topic_that_is_gone_is_why_the_pipeline_stopped() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
@@ -87,7 +87,7 @@ async fn a_topic_that_is_gone_is_why_the_pipeline_stopped() {
 
 #[tokio::test]
 async fn a_kafka_that_does_not_answer_is_said_when_the_time_is_over() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);

@@ -100,7 +100,7 @@ pub(crate) async fn run(rounds: u32, pace: Pace, percent: u32) -> bool {
         rows: scale(ROWS).max(1),
         quiet_seconds: scale(latency::SECONDS).max(QUIET_SECONDS_MIN),
     };
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     small::prepare(&bed).await;
     bed.both(
         "CREATE TABLE bulk (id bigint PRIMARY KEY, customer int NOT NULL, note text NOT NULL)",

@@ -153,7 +153,7 @@ pub(crate) async fn run(part: &str, rounds: u32, streamed: bool) -> bool {
         part => part == load.name(),
     };
     let loads: Vec<Load> = Load::ALL.into_iter().filter(is_wanted).collect();
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE bulk (id bigint PRIMARY KEY, customer int NOT NULL, amount numeric NOT NULL,
              note text NOT NULL, at timestamptz NOT NULL);

@@ -21,7 +21,7 @@ const FLOOR: f64 = 0.9;
 
 /// Runs `rounds` rounds; true when no share fell below the floor.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     small::prepare(&bed).await;
     let mut written = 0;
     let mut worst = f64::INFINITY;

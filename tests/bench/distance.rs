@@ -25,7 +25,7 @@ const FLOOR: f64 = 0.6;
 
 /// Runs `rounds` rounds; true when the floor was reached.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     small::prepare(&bed).await;
     let proxy = Proxy::to(&address(&bed.subscriber_url)).await;
     let url = with_port(&bed.subscriber_url, proxy.port());

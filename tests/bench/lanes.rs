@@ -136,7 +136,7 @@ pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
 async fn backlog(work: Work, layouts: &[Layout], count: u64) -> Vec<(Bed, Pipeline)> {
     let mut streams: Vec<(Bed, Pipeline)> = Vec::new();
     for &layout in layouts {
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         match streams.first() {
             Some((first, _)) => bed.publisher_url.clone_from(&first.publisher_url),
             None => create_tables(&bed.publisher_url, work).await,

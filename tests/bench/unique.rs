@@ -17,7 +17,7 @@ const FLOOR: f64 = 4.0;
 
 /// Runs `rounds` rounds; true when the floor was reached.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     small::prepare(&bed).await;
     stall(&bed).await;
     users(&bed).await;

@@ -23,7 +23,7 @@ const CHECKSUM: &str = "SELECT sum(hashtextextended(a::text, 0)) FROM pgbench_ac
 
 /// `scale` is pgbench's: 100,000 accounts each.
 pub(crate) async fn run(scale: u32) -> bool {
-    let (bed, program) = (Bed::new().await, Client::find("pgbench").await);
+    let (bed, program) = (Bed::new().await.bare(), Client::find("pgbench").await);
     let pgbench = |url: &str, arguments: &str| {
         let mut command = Command::new(&program.path);
         command

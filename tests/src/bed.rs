@@ -39,6 +39,8 @@ pub struct Bed {
     pub subscriber_url: String,
     /// Its topic.
     pub topic: Topic,
+    /// Has the features that the test turns off, and no other key.
+    features: Config,
     is_watched: bool,
     folder: TempDir,
 }
@@ -76,6 +78,7 @@ impl Bed {
             publisher_url,
             subscriber_url,
             topic,
+            features: Config::default(),
             is_watched: false,
             folder,
         }
@@ -100,9 +103,29 @@ impl Bed {
                 name: format!("walbraid.{name}"),
             },
             name,
+            features: self.features.clone(),
             is_watched: false,
             folder: TempDir::new().unwrap(),
         }
+    }
+
+    /// Turns off the features of these keys, such as `ddl.mode`, in each [`Self::config`].
+    pub fn without(mut self, keys: &[&str]) -> Self {
+        self.features = self.features.clone().without(keys);
+        self
+    }
+
+    /// Turns off all features of [`BARE_STREAM`](crate::config::BARE_STREAM). For a test that
+    /// changes the subscriber, migrates both servers or waits for an exit.
+    pub fn bare(mut self) -> Self {
+        self.features = self.features.clone().bare();
+        self
+    }
+
+    /// The same, except for the features of the export.
+    pub fn bare_stream(mut self) -> Self {
+        self.features = self.features.clone().bare_stream();
+        self
     }
 
     /// Makes this a fault test (`trouble`) whose pipelines have a witness (`witness`).
@@ -137,7 +160,7 @@ impl Bed {
     /// The smallest configuration for this place, with the number of workers that the run of the
     /// tests was told.
     pub fn config(&self) -> Config {
-        let mut config = Config::new(&self.name);
+        let mut config = self.features.for_stream(&self.name);
         config
             .text("publisher", "url", &self.publisher_url)
             .text("publisher", "publication", PUBLICATION)

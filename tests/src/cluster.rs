@@ -85,6 +85,12 @@ impl ClusterBed {
         }
     }
 
+    /// See [`Bed::bare`].
+    pub fn bare(mut self) -> Self {
+        self.bed = self.bed.bare();
+        self
+    }
+
     /// One of `publisher`, `clone`, `standby`, `second` and `third`.
     pub fn server(&self, name: &'static str) -> ClusterServer<'_> {
         ClusterServer {

@@ -1,11 +1,11 @@
 //! A configuration file for walbraid, as a user would write it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
-/// What a file has for the keys that its test does not set. Most tests change the subscriber,
-/// migrate both servers or wait for an exit, so each turns on only the features that it is about.
+/// The features that are on by default, each as its section, its key and the value that turns it
+/// off. A test has them all, unless it names those that it turns off.
 pub const BARE_STREAM: [(&str, &str, &str); 14] = [
     ("publisher", "streaming", "off"),
     ("publisher", "failover", "false"),
@@ -28,8 +28,8 @@ pub const BARE_STREAM: [(&str, &str, &str); 14] = [
 pub struct Config {
     stream: String,
     sections: BTreeMap<String, BTreeMap<String, String>>,
-    has_defaults: bool,
-    has_export_defaults: bool,
+    /// Indexes into [`BARE_STREAM`].
+    turned_off: BTreeSet<usize>,
 }
 
 impl Config {
@@ -38,6 +38,14 @@ impl Config {
         Self {
             stream: stream.to_owned(),
             ..Self::default()
+        }
+    }
+
+    /// The same file for another stream.
+    pub(crate) fn for_stream(&self, stream: &str) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            ..self.clone()
         }
     }
 
@@ -57,15 +65,27 @@ impl Config {
         self
     }
 
-    /// Leaves all keys that the test does not set to walbraid's defaults.
-    pub fn keep_defaults(&mut self) -> &mut Self {
-        self.has_defaults = true;
+    /// Turns off the features of these keys, such as `ddl.mode`, unless the test sets the key.
+    pub fn without(mut self, keys: &[&str]) -> Self {
+        for name in keys {
+            let is_named = |&(section, key, _): &_| *name == format!("{section}.{key}");
+            let index = BARE_STREAM.iter().position(is_named);
+            self.turned_off.insert(index.expect("a key of BARE_STREAM"));
+        }
         self
     }
 
-    /// Leaves the keys of the export that the test does not set to walbraid's defaults.
-    pub fn keep_export_defaults(&mut self) -> &mut Self {
-        self.has_export_defaults = true;
+    /// Turns off every feature whose key the test does not set.
+    pub fn bare(mut self) -> Self {
+        self.turned_off.extend(0..BARE_STREAM.len());
+        self
+    }
+
+    /// The same, except for the features of the export.
+    pub(crate) fn bare_stream(mut self) -> Self {
+        let all = 0..BARE_STREAM.len();
+        self.turned_off
+            .extend(all.filter(|&index| BARE_STREAM[index].0 != "export"));
         self
     }
 
@@ -82,13 +102,13 @@ impl Config {
         self
     }
 
-    /// Writes the file. The features that it does not turn on are off.
+    /// Writes the file.
     pub fn write(&self, path: &Path) {
         let mut text = format!("stream = {:?}\n", self.stream);
         let mut sections = self.sections.clone();
-        for (section, key, value) in BARE_STREAM.into_iter().filter(|_| !self.has_defaults) {
+        for (section, key, value) in self.turned_off.iter().map(|&index| BARE_STREAM[index]) {
             // Any key of that section would add an export.
-            if section != "export" || sections.contains_key(section) && !self.has_export_defaults {
+            if section != "export" || sections.contains_key(section) {
                 let keys = sections.entry(section.to_owned()).or_default();
                 keys.entry(key.to_owned()).or_insert(format!("{value:?}"));
             }

@@ -46,7 +46,7 @@ pub const KEY_SHAPES: [KeyShape; 5] = [
 /// The pages of a table and its index that one pass visits on the busier server, for each page of
 /// the table. Cached pages count too.
 pub async fn measure_reads(shape: &KeyShape, rows: u32) -> f64 {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let KeyShape {
         values, identity, ..
     } = shape;

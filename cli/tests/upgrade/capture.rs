@@ -14,7 +14,7 @@ pub(crate) fn replicate_ddl_and_sequences(config: &mut Config) -> &mut Config {
 }
 
 async fn replicate_before_and_after_setup(release: Release) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t DEFAULT VALUES").await;

@@ -41,7 +41,7 @@ async fn fixed_fields(bed: &Bed, pipeline: &Pipeline) -> BTreeSet<String> {
 #[tokio::test]
 async fn released_json_fields_metrics_and_routes_of_ddl_and_the_export_are_served() {
     // Copies wait for the open transactions of the whole server, so the servers are not shared.
-    let bed = Bed::on(Stack::own(18, 18).await).await;
+    let bed = Bed::on(Stack::own(18, 18).await).await.bare();
     bed.both(SCHEMA).await;
     let mut config = bed.config();
     replicate_ddl_and_sequences(&mut config)

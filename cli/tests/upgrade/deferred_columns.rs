@@ -34,7 +34,7 @@ async fn describe(sql: &Sql) -> (String, String) {
 
 #[tokio::test]
 async fn released_deferred_statements_are_converted_and_their_text_then_decides_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.subscriber().await.run(&V0_3.read("schema.sql")).await;
     restore_subscriber(Release("0.3.0/stopped"), &bed).await;
     let sql = connect(&bed.subscriber_url).await;

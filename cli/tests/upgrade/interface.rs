@@ -145,7 +145,7 @@ fn released_configuration_keys_keep_their_defaults() {
 
 #[tokio::test]
 async fn released_configuration_keys_are_accepted() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let config = bed.write(&bed.config(), "walbraid");
     let not_set_up = i32::from(StopKind::NotSetUp.exit_code());
     for line in released_lines("keys.txt") {
@@ -187,7 +187,7 @@ async fn record_a_wait(bed: &Bed, pipeline: &Pipeline) -> Value {
 #[tokio::test]
 async fn released_json_fields_metrics_and_routes_are_served() {
     // A prepared transaction blocks slot creation on its server, so the servers are not shared.
-    let bed = Bed::on(Stack::own(18, 18).await).await;
+    let bed = Bed::on(Stack::own(18, 18).await).await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     bed.both("CREATE TABLE audited (id int PRIMARY KEY)").await;
     bed.subscriber().await.run(TRIGGER).await;

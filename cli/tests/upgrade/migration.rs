@@ -25,7 +25,9 @@ struct PreparedMigration {
 impl PreparedMigration {
     async fn start() -> Self {
         let programs = Client::find("pg_dump").await;
-        let bed = Bed::on(Stack::own(programs.major, programs.major).await).await;
+        let bed = Bed::on(Stack::own(programs.major, programs.major).await)
+            .await
+            .bare();
         let folder = bed.write(&bed.config(), "unused").parent().unwrap().into();
         let mut migration = Self {
             bed,

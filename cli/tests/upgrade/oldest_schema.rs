@@ -79,7 +79,7 @@ async fn promote_and_teardown_work_on_the_oldest_schema_during_a_dump() {
     let stack = Stack::with_empty_registry().await;
     let schemas = json_lines(V0_1_SCHEMA_3, "schemas.jsonl");
     restore_schemas(&schemas, &stack.addresses.registry_url).await;
-    let open_bed = async || Bed::on(stack.between(&stack, &stack)).await;
+    let open_bed = async || Bed::on(stack.between(&stack, &stack)).await.bare();
     tokio::join!(
         promote_beside_dump(open_bed().await),
         tear_down_beside_dump(open_bed().await),

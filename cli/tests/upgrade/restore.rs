@@ -226,7 +226,7 @@ pub(crate) async fn restore_stream(release: Release, bed: &Bed, partitions: i32)
 
 /// The configuration for [`restore_stream`], which has no publisher.
 pub(crate) fn configure_restored(bed: &Bed) -> Config {
-    let mut config = Config::new("released");
+    let mut config = Config::new("released").bare();
     config
         .text("publisher", "slot", "released")
         .text("kafka", "bootstrap.servers", &bed.topic.kafka)

@@ -56,7 +56,7 @@ fn resize_last_events(record: &mut Value, topic: &str) {
 
 impl RestoredPair {
     pub(crate) async fn restore(fixture: Release) -> Self {
-        let mut bed = Bed::on(Stack::own(18, 18).await).await;
+        let mut bed = Bed::on(Stack::own(18, 18).await).await.bare();
         bed.both(CREATE_DATABASE).await;
         bed.publisher_url = with_database(&bed.publisher_url, "released");
         bed.subscriber_url = with_database(&bed.subscriber_url, "released");

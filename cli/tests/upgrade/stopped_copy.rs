@@ -25,7 +25,7 @@ async fn fail_as_released(sql: &Sql, error: &str) {
 
 #[tokio::test]
 async fn a_released_stop_of_a_copy_is_converted_and_its_text_then_decides_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let subscriber = bed.subscriber().await;
     subscriber.run(&V0_3.read("schema.sql")).await;
     restore_subscriber(Release("0.3.0/copying"), &bed).await;

@@ -42,7 +42,7 @@ async fn must_be_recreated(pipeline: &Pipeline) -> bool {
 
 #[tokio::test]
 async fn a_released_stop_at_a_transaction_is_converted() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (subscriber, pipeline) = restore_stopped(&bed).await;
     schema::upgrade(&subscriber).await.unwrap();
     let columns = "other 779 0/1BF7A38 0/1BF7A68 t conflict detected";
@@ -57,7 +57,7 @@ async fn a_released_stop_at_a_transaction_is_converted() {
 
 #[tokio::test]
 async fn a_released_stop_at_a_batch_has_the_same_remedy_when_it_is_reworded() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (subscriber, pipeline) = restore_stopped(&bed).await;
     // The release's consumer keeps running on version 6, and writes none of its columns.
     subscriber

@@ -20,7 +20,7 @@ const PENDING: &str = "SELECT coalesce(string_agg(gid, ' ' ORDER BY gid), '')
 
 #[tokio::test]
 async fn a_released_stream_with_pending_prepared_transactions_is_resumed() {
-    let bed = Bed::on(Stack::with_empty_registry().await).await;
+    let bed = Bed::on(Stack::with_empty_registry().await).await.bare();
     let schemas = json_lines(V0_1_SCHEMA_3, "schemas.jsonl");
     restore_schemas(&schemas, &bed.stack.addresses.registry_url).await;
     restore_schema_3(&bed).await;
@@ -177,13 +177,13 @@ async fn a_released_stream_with_lanes_copies_and_conflicts_is_resumed() {
     let schemas = json_lines(V0_1_SCHEMA_4, "schemas.jsonl");
     restore_schemas(&schemas, &stack.addresses.registry_url).await;
     let as_it_was = async {
-        let bed = Bed::on(stack.between(&stack, &stack)).await;
+        let bed = Bed::on(stack.between(&stack, &stack)).await.bare();
         let subscriber = restore_schema_4(&bed).await;
         restore_offsets(V0_1_SCHEMA_4, &bed.topic, &bed.name).await;
         resume_schema_4(&bed, &subscriber, "dependency").await;
     };
     let in_total_order_after_the_offsets_expired = async {
-        let bed = Bed::on(stack.between(&stack, &stack)).await;
+        let bed = Bed::on(stack.between(&stack, &stack)).await.bare();
         let subscriber = restore_schema_4(&bed).await;
         resume_schema_4(&bed, &subscriber, "total").await;
     };

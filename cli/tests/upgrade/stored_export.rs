@@ -60,7 +60,7 @@ async fn assert_applied(subscriber: &Session) {
 
 #[tokio::test]
 async fn a_released_stream_with_ddl_sequences_and_an_export_in_mid_copy_is_resumed() {
-    let bed = Bed::on(Stack::with_empty_registry().await).await;
+    let bed = Bed::on(Stack::with_empty_registry().await).await.bare();
     let mut pipeline = restore(&bed).await;
     let subscriber = bed.subscriber().await;
     let stored = "SELECT format('version %s, %s items, ticket %s', version,

@@ -48,7 +48,7 @@ async fn assert_understood(sql: &Sql, stage: &str) {
 
 #[tokio::test]
 async fn released_reports_are_converted_and_their_text_then_decides_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let subscriber = bed.subscriber().await;
     subscriber.run(&V0_3.read("schema.sql")).await;
     restore_subscriber(Release("0.3.0/stopped"), &bed).await;

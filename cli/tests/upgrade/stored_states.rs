@@ -53,7 +53,7 @@ fn configure_stopped(bed: &Bed) -> Config {
 
 #[tokio::test]
 async fn a_released_stream_with_a_stop_drift_an_index_build_and_a_marked_export_is_resumed() {
-    let bed = Bed::on(Stack::with_empty_registry().await).await;
+    let bed = Bed::on(Stack::with_empty_registry().await).await.bare();
     create_schema(&bed).await;
     restore_stream_with_export(STOPPED, &bed, 1).await;
     upgrade_schemas(&bed).await;
@@ -90,7 +90,7 @@ async fn a_released_stream_with_a_stop_drift_an_index_build_and_a_marked_export_
 
 #[tokio::test]
 async fn released_binary_chunks_are_loaded() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     create_schema(&bed).await;
     tokio::join!(
         restore_stream(COPYING, &bed, 1),
@@ -125,7 +125,7 @@ async fn restore_fenced(fixture: Release, bed: &Bed) -> Pipeline {
 
 #[tokio::test]
 async fn a_released_promotion_stays_fenced_and_keeps_its_result() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let pipeline = restore_fenced(PROMOTED, &bed).await;
     let report = assert_concluded(PROMOTED, &pipeline, "promote").await;
     assert_fields(PROMOTED, "promote", &report);
@@ -133,5 +133,5 @@ async fn a_released_promotion_stays_fenced_and_keeps_its_result() {
 
 #[tokio::test]
 async fn a_stream_that_the_release_reversed_stays_fenced() {
-    restore_fenced(REVERSED, &Bed::new().await).await;
+    restore_fenced(REVERSED, &Bed::new().await.bare()).await;
 }

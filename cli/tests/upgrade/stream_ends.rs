@@ -8,7 +8,7 @@ use crate::{Release, V0_3};
 
 /// `resync` upgrades the schema. It then refuses the stream that has ended, as `consume` does.
 async fn assert_end(fixture: Release, stored: &str, message: &str) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let subscriber = bed.subscriber().await;
     subscriber.run(&V0_3.read("schema.sql")).await;
     restore_stream(fixture, &bed, 1).await;

@@ -75,7 +75,7 @@ async fn resume(bed: &Bed, stored: &str) -> Result<Vec<Summary>, Stop> {
 
 #[tokio::test]
 async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_producers() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut settings = bed.config();
     settings.set("producer", "record_bytes_max", 16384);
@@ -123,7 +123,7 @@ async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_p
 
 #[tokio::test]
 async fn a_position_is_refused_only_if_later_transactions_are_gone() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     pipeline.start_producer();

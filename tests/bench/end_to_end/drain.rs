@@ -99,9 +99,10 @@ impl Replica {
         };
         let mut config = bed.config();
         // Another release would install its own DDL capture. The subscriber has its rows already.
-        if !matches!(system, System::Baseline(_)) {
-            config.keep_defaults().text("snapshot", "mode", "never");
-        }
+        config = match system {
+            System::Baseline(_) => config.bare(),
+            _ => config.without(&["snapshot.mode"]),
+        };
         if workload.has_trigger() {
             config.text("consumer", "parallel_safe", "public.pgbench_accounts");
         }

@@ -17,7 +17,7 @@ pub(super) async fn compare_binaries(
     rounds: u32,
     transactions: u64,
 ) -> bool {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let peer = format!("{}_baseline", bed.name);
     let mut config = bed.config();

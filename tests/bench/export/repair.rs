@@ -12,7 +12,7 @@ const CEILING_BYTES: u64 = 200_000_000;
 
 /// Half of the keys are stale, so that both the copy's keys and the stale ones need memory.
 pub(super) async fn measure_memory(keys: u64) -> bool {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let stale = keys / 2;
     let create = format!(

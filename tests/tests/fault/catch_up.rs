@@ -40,7 +40,7 @@ async fn finish(bed: &Bed, mut pipeline: Pipeline) {
 
 /// Returns the output of `check`.
 async fn check_refusal(cause: &str) -> String {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     let mut pipeline = set_up_backlog(&bed, 1_000).await;
     bed.publisher()
         .await
@@ -112,7 +112,7 @@ mod long {
 
     #[tokio::test]
     async fn a_failover_slot_is_not_read_beyond_its_standby() {
-        let bed = Bed::on(Stack::own(18, 18).await).await.watched();
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare().watched();
         let mut pipeline = set_up_backlog(&bed, 1_000).await;
         let publisher = bed.publisher().await;
         for statement in [
@@ -186,7 +186,7 @@ mod long {
 
     #[tokio::test]
     async fn kills_while_catching_up_lose_and_repeat_nothing() {
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.bare().watched();
         let mut pipeline = set_up_backlog(&bed, 10_000).await;
         for delay_ms in [0, 40, 100, 250] {
             pipeline.start_producer();
@@ -203,7 +203,7 @@ mod long {
 
     #[tokio::test]
     async fn a_reserved_slot_keeps_a_standby_out_until_its_session_ends() {
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.bare().watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         let status = pipeline.run(&["status"]).await.expect(0).stdout;
@@ -217,7 +217,10 @@ mod long {
 
     #[tokio::test]
     async fn a_slot_that_is_advanced_between_two_batches_stops_the_producer() {
-        let bed = Bed::new().await.unwatched("transactions are skipped");
+        let bed = Bed::new()
+            .await
+            .bare()
+            .unwatched("transactions are skipped");
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         let skip = format!(
@@ -232,7 +235,7 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_that_ignores_the_reservation_does_no_harm() {
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.bare().watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         // An earlier release does not look at the advisory lock. This view hides it likewise.

@@ -11,7 +11,7 @@ mod long {
 
     #[tokio::test]
     async fn setup_adopts_a_slot_of_patroni_only_if_nothing_has_read_it() {
-        let bed = Bed::on(Stack::exclusive().await).await.watched();
+        let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
         bed.both("CREATE TABLE t (id int)").await;
         let mut config = bed.config();
         config.text("publisher", "failover", "auto");

@@ -13,7 +13,10 @@ use walbraid_tests::trouble::{CARRYING, SCHEMA};
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
 async fn hosted() -> (Bed, Service, Config) {
-    let bed = Bed::new().await.unwatched("the tests count subjects");
+    let bed = Bed::new()
+        .await
+        .bare()
+        .unwatched("the tests count subjects");
     bed.both(TABLE).await;
     let registry = Service::start("hosted_mock", &[]).await;
     registry.call(json!(["accept", "Bearer first-token"])).await;
@@ -165,7 +168,7 @@ async fn a_backlog_is_applied_after_its_ids_were_reused() {
 
 #[tokio::test]
 async fn a_400_stops_the_producer_and_the_consumer_alike() {
-    let bed = Bed::new().await.unwatched("nothing is applied");
+    let bed = Bed::new().await.bare().unwatched("nothing is applied");
     bed.both(TABLE).await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut pipeline = bed
@@ -195,7 +198,7 @@ async fn a_400_stops_the_producer_and_the_consumer_alike() {
 
 #[tokio::test]
 async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     bed.both(TABLE).await;
     let url = &bed.stack.addresses.registry_url;
     let registry = Front::of(url).await;
@@ -218,7 +221,7 @@ async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
 
 #[tokio::test]
 async fn contradictory_login_settings_are_reported_without_their_values() {
-    let bed = Bed::new().await.unwatched("nothing runs");
+    let bed = Bed::new().await.bare().unwatched("nothing runs");
     let mut config = bed.config();
     for key in ["token", "token_command", "key_file", "headers"] {
         config.text("registry", key, "hunter2");

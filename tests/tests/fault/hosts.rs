@@ -33,7 +33,7 @@ mod long {
     #[tokio::test]
     async fn a_producer_of_ddl_waits_at_a_standby_until_it_is_promoted() {
         let standby = StandbyBed::new(Server::Publisher).await;
-        let mut config = standby.bed.config();
+        let mut config = standby.bed.config().bare();
         config
             .text("ddl", "mode", "replicate")
             .set("publisher", "failover", true);

@@ -219,7 +219,7 @@ mod long {
         check_refusals(&cluster).await;
         check_optional_objects(&cluster).await;
 
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.bare().watched();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();
         config

@@ -34,6 +34,7 @@ async fn walsenders(publisher: &Session) -> String {
 async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refused_by_name() {
     let bed = Bed::on(Stack::exclusive().await)
         .await
+        .bare()
         .unwatched("the publisher cannot be streamed from until the end");
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.not_set_up(&bed.config());
@@ -103,7 +104,7 @@ async fn free(taken: Vec<Walsender>, publisher: &Session) {
 
 #[tokio::test]
 async fn a_slot_whose_wal_was_removed_stops_by_name_until_the_stream_is_made_anew() {
-    let bed = Bed::on(Stack::exclusive().await).await.watched();
+    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     bed.stack
         .configure_publisher(&[("max_slot_wal_keep_size", "1MB")])
@@ -186,7 +187,7 @@ async fn give_origins_back(subscriber: &Session) {
 
 #[tokio::test]
 async fn a_start_with_too_few_origins_goes_on_with_those_that_there_are() {
-    let bed = Bed::on(Stack::exclusive().await).await.watched();
+    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("consumer", "workers", 8);

@@ -223,6 +223,7 @@ async fn lose_publisher(stack: &Stack, lanes: u32, order: &str, is_rough: bool) 
     let mut random = StdRng::seed_from_u64(seed);
     let bed = Bed::on(stack.between(stack, stack))
         .await
+        .bare()
         .unwatched("the publisher's own history is the witness");
     let mut pipeline = start(&bed, lanes, order).await;
     let mut clients = JoinSet::new();

@@ -15,7 +15,7 @@ const TRIES: usize = 4;
 
 #[tokio::test]
 async fn a_new_table_waits_for_the_registry() {
-    let bed = Bed::on(Stack::exclusive().await).await.watched();
+    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -39,7 +39,7 @@ async fn a_new_table_waits_for_the_registry() {
 
 #[tokio::test]
 async fn a_consumer_that_knows_no_schema_waits_for_the_registry() {
-    let bed = Bed::on(Stack::exclusive().await).await.watched();
+    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -64,7 +64,7 @@ async fn a_consumer_that_knows_no_schema_waits_for_the_registry() {
 /// It answers what `status` asks, and the producer keeps its slot: all looks well.
 #[tokio::test]
 async fn a_producer_that_writes_nothing_while_the_publisher_goes_on_is_told() {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut config = bed.config();
@@ -87,7 +87,7 @@ async fn a_producer_that_writes_nothing_while_the_publisher_goes_on_is_told() {
 
 #[tokio::test]
 async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run() {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
         .await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
@@ -140,7 +140,7 @@ async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run()
 /// What setup finds only when it writes leaves a slot, of which it speaks.
 #[tokio::test]
 async fn a_setup_that_fails_at_the_end_says_what_stays_and_teardown_removes_it() {
-    let bed = Bed::new().await.unwatched("nothing runs");
+    let bed = Bed::new().await.bare().unwatched("nothing runs");
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut config = bed.config();
@@ -160,7 +160,7 @@ async fn a_setup_that_fails_at_the_end_says_what_stays_and_teardown_removes_it()
 /// other address leads nowhere, which hides nothing that it says.
 #[tokio::test]
 async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_when_it_is_taken() {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     registry.refuse("PUT", "/config/", 405);
@@ -221,7 +221,7 @@ mod long {
 
     #[tokio::test]
     async fn a_tables_compatibility_is_set_only_when_the_registry_refuses_its_schema() {
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.bare().watched();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
         let url = &bed.stack.addresses.registry_url;
         let registry = Front::of(url).await;
@@ -247,6 +247,7 @@ mod long {
     async fn a_restarted_producer_reuses_ids_until_the_registry_gives_another() {
         let bed = Bed::new()
             .await
+            .bare()
             .unwatched("the consumer starts after the faults");
         let for_all = |sql: &str| {
             let names = (0..40).map(|number| format!("t{number}"));

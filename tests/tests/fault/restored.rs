@@ -23,6 +23,7 @@ impl Snapshot {
     async fn take_with(configure: impl FnOnce(&mut Config)) -> Snapshot {
         let bed = Bed::on(Stack::own(18, 18).await)
             .await
+            .bare()
             .unwatched("the restore would discard the witness's rows");
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();

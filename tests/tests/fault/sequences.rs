@@ -26,6 +26,7 @@ mod long {
         for partitions in [1, 4] {
             let bed = Bed::on(Stack::exclusive().await)
                 .await
+                .bare()
                 .unwatched("the subscriber takes writes of its own");
             bed.both(SCHEMA).await;
             bed.publisher().await.run(WRITE).await;

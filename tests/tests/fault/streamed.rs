@@ -105,7 +105,7 @@ async fn interleaved(bed: &Bed, pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn streamed_transactions_over_kills_before_their_commit_and_while_they_are_written() {
-    let bed = Bed::on(Stack::exclusive().await).await.watched();
+    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
         .await;
     let small = format!(

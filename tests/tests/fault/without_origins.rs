@@ -48,7 +48,7 @@ async fn has_origins(bed: &Bed) -> bool {
 
 #[tokio::test]
 async fn every_command_works_and_check_says_what_is_disabled() {
-    let bed = Bed::new().await.unwatched("the role owns one table");
+    let bed = Bed::new().await.bare().unwatched("the role owns one table");
     let (role, mut config) = owner(&bed).await;
     config.set("consumer", "workers", 3);
     let mut pipeline = bed.pipeline_with(&config).await;
@@ -99,7 +99,7 @@ async fn every_command_works_and_check_says_what_is_disabled() {
 
 #[tokio::test]
 async fn two_way_replication_and_a_restored_copy_are_refused() {
-    let bed = Bed::new().await.unwatched("nothing is replicated");
+    let bed = Bed::new().await.bare().unwatched("nothing is replicated");
     let (role, config) = owner(&bed).await;
     let pipeline = bed.set_up(&config).await;
     for command in ["check", "consume"] {
@@ -130,6 +130,7 @@ async fn two_way_replication_and_a_restored_copy_are_refused() {
 async fn what_is_reported_as_flushed_survives_a_crash() {
     let bed = Bed::on(Stack::own(18, 18).await)
         .await
+        .bare()
         .unwatched("the role owns one table");
     let (_, config) = owner(&bed).await;
     let subscriber = bed.subscriber().await;

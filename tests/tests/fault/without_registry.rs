@@ -121,6 +121,7 @@ mod long {
         let mut random = StdRng::seed_from_u64(seed);
         let bed = Bed::on(Stack::exclusive().await)
             .await
+            .bare()
             .unwatched("the lanes must fall idle");
         bed.both(TABLES).await;
         let mut config = bed.config();
@@ -192,6 +193,7 @@ mod long {
     async fn a_released_consumer_follows_a_producer_that_drops_and_regains_its_registry() {
         let bed = Bed::new()
             .await
+            .bare()
             .unwatched("the sides are compared after each transaction");
         bed.both(TABLES).await;
         // Each of these schemas is larger than a record.

@@ -140,7 +140,7 @@ async fn origins(bed: &Bed) -> usize {
 }
 
 async fn taken_over(former: usize, next: &str, origins_left: RangeInclusive<usize>) {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     bed.both(TABLES).await;
     bed.subscriber().await.run(WRITERS).await;
     let first = config(&bed, &former.to_string());
@@ -181,12 +181,14 @@ async fn a_zombie_with_transactions_in_flight_does_no_harm_to_an_owner_of_other_
 /// the same name.
 #[tokio::test]
 async fn a_zombie_of_one_stream_does_no_harm_to_its_neighbours() {
-    let bed = Bed::new().await.watched();
+    let bed = Bed::new().await.bare().watched();
     let neighbour = Bed::new()
         .await
+        .bare()
         .unwatched("its tables are in the database of the other");
     let second = Bed::new()
         .await
+        .bare()
         .unwatched("its stream is of the publisher of the other");
     bed.both(TABLES).await;
     bed.subscriber().await.run(WRITERS).await;

@@ -27,7 +27,9 @@ const SCHEMA_DUMP: &str = r#"pg_dump -Fc --schema-only "$FROM" | pg_restore -d "
 
 /// A bed whose servers have the version of the programs.
 pub(crate) async fn bed_for(programs: &Client) -> Bed {
-    Bed::on(Stack::own(programs.major, programs.major).await).await
+    Bed::on(Stack::own(programs.major, programs.major).await)
+        .await
+        .bare()
 }
 
 /// Creates a database beside the one at `url`, and returns its URL.
@@ -77,7 +79,9 @@ async fn assert_usable(programs: &Client, url: &str, owner: &str, kind: &str) {
 async fn install(bed: &Bed) -> Bed {
     let (owner, back) = (
         &bed.name,
-        Bed::on(bed.stack.between(&bed.stack, &bed.stack)).await,
+        Bed::on(bed.stack.between(&bed.stack, &bed.stack))
+            .await
+            .bare(),
     );
     bed.both(&format!(
         "CREATE ROLE {owner} LOGIN PASSWORD 'secret'; ALTER DATABASE {owner} OWNER TO {owner};

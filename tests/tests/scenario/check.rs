@@ -23,7 +23,7 @@ async fn backlog(bed: &Bed) -> Pipeline {
 #[tokio::test]
 async fn expired_records_fail_only_if_they_were_not_applied() {
     let check = async |is_applied, code, level: &str| {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = backlog(&bed).await;
         let end = bed.topic.end_after(1).await;
         pipeline.run(&["check"]).await.expect(0);
@@ -47,7 +47,7 @@ async fn expired_records_fail_only_if_they_were_not_applied() {
 
 #[tokio::test]
 async fn lost_schemas_are_reported() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let pipeline = backlog(&bed).await;
     let by_id = Front::of(&bed.stack.addresses.registry_url).await;
     let registry = Front::of(&by_id.url).await;
@@ -70,7 +70,7 @@ async fn lost_schemas_are_reported() {
 
 #[tokio::test]
 async fn findings_on_many_tables_are_grouped_and_their_sql_fixes_them() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let create = |number| format!("CREATE TABLE \"My app\".\"T;{number}\" (id int);");
     let tables: String = (0..120).map(create).collect();
     bed.both(&format!("CREATE SCHEMA \"My app\"; {tables}"))
@@ -114,7 +114,7 @@ mod long {
 
     #[tokio::test]
     async fn each_missing_kafka_acl_fails_the_check() {
-        let (bed, kafka) = tokio::join!(Bed::new(), SecuredKafka::start(1));
+        let (bed, kafka) = tokio::join!(async { Bed::new().await.bare() }, SecuredKafka::start(1));
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();
         kafka.configure(&mut config, "admin");
@@ -151,7 +151,7 @@ mod long {
 
 #[tokio::test]
 async fn only_a_costly_and_needless_full_identity_is_named() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     for table in ["costly", "narrow", "keyless", "unkeyed_copy", "filtered"] {
         bed.both(&format!(
             "CREATE TABLE {table} (id int PRIMARY KEY, n int, body text);

@@ -101,7 +101,7 @@ mod long {
 
     #[tokio::test]
     async fn a_stream_waits_for_its_first_clone_and_a_second_one_joins_while_it_runs() {
-        let cluster = ClusterBed::for_clone(18).await;
+        let cluster = ClusterBed::for_clone(18).await.bare();
         let (bed, publisher) = (&cluster.bed, cluster.bed.publisher().await);
         publisher.run(TABLES).await;
         let mut config = replicating(bed);

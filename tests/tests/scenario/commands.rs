@@ -17,7 +17,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn setup_is_safe_to_run_twice_and_teardown_removes_exactly_that() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let publisher = bed.publisher().await;
@@ -52,7 +52,7 @@ async fn setup_is_safe_to_run_twice_and_teardown_removes_exactly_that() {
 /// As after a major upgrade, which makes another server of it.
 #[tokio::test]
 async fn teardown_of_a_stream_of_another_publisher_is_refused_or_leaves_the_slot_alone() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
@@ -88,7 +88,7 @@ async fn teardown_of_a_stream_of_another_publisher_is_refused_or_leaves_the_slot
 /// A policy would hide the rows, and a table that seems empty is not warned of.
 #[tokio::test]
 async fn setup_marks_tables_that_differ_and_those_whose_rows_it_may_not_see() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE hidden (id int PRIMARY KEY)")
         .await;
     bed.both("CREATE TABLE parent (id int); CREATE TABLE child () INHERITS (parent)")
@@ -124,7 +124,7 @@ async fn setup_marks_tables_that_differ_and_those_whose_rows_it_may_not_see() {
 /// whatever a set-up that was cut off left behind.
 #[tokio::test]
 async fn a_setup_that_is_refused_makes_nothing_and_teardown_spares_the_other_streams() {
-    let (bed, other) = (Bed::new().await, Bed::new().await);
+    let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -170,7 +170,7 @@ async fn a_setup_that_is_refused_makes_nothing_and_teardown_spares_the_other_str
 /// Apicurio ends its list after 1,000, those that were deleted among them.
 #[tokio::test]
 async fn teardown_removes_subjects_that_the_registry_does_not_list() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut config = bed.config();
@@ -193,7 +193,7 @@ async fn teardown_removes_subjects_that_the_registry_does_not_list() {
 
 #[tokio::test]
 async fn a_registry_of_this_machine_is_asked_without_the_proxy() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let proxy = "http://127.0.0.1:9";
@@ -209,7 +209,7 @@ async fn a_registry_of_this_machine_is_asked_without_the_proxy() {
 
 #[tokio::test]
 async fn a_subscriber_that_is_read_only_by_default_is_set_up_and_torn_down() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let read_only = format!(
         "ALTER DATABASE {} SET default_transaction_read_only = on",
@@ -226,7 +226,7 @@ async fn a_subscriber_that_is_read_only_by_default_is_set_up_and_torn_down() {
 
 #[tokio::test]
 async fn check_is_content_with_a_good_place_and_changes_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let checked = run(&config, &["check"]).await.expect(0).stdout;
@@ -246,7 +246,7 @@ async fn check_is_content_with_a_good_place_and_changes_nothing() {
 /// Rows come with their numbers, and the subscriber's sequences stay where they are.
 #[tokio::test]
 async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE a (id serial PRIMARY KEY, v int);
          CREATE TABLE b (tenant int, id int GENERATED ALWAYS AS IDENTITY, PRIMARY KEY (tenant, id));
@@ -291,7 +291,7 @@ async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
 
 #[tokio::test]
 async fn status_shows_where_a_stream_is() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
@@ -334,7 +334,7 @@ fn find_lane(value: &Value) -> Option<&Value> {
 
 #[tokio::test]
 async fn wait_ends_with_3_when_the_time_is_over() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
@@ -356,7 +356,7 @@ async fn wait_ends_with_3_when_the_time_is_over() {
 
 #[tokio::test]
 async fn a_second_member_stands_by_and_takes_over() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config

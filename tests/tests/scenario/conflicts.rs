@@ -70,7 +70,7 @@ async fn skip_error(pipeline: &mut Pipeline, code: i32, expected: &str) -> Strin
 
 #[tokio::test]
 async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a')")
         .await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -126,7 +126,7 @@ async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
 /// A migration tool seeds both databases with rows that collide in one or more unique indexes.
 #[tokio::test]
 async fn seeded_rows_are_resolved_by_type_and_table() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE history (rank int PRIMARY KEY, version text UNIQUE, side text);
          CREATE TABLE kept (id int, side text, g int GENERATED ALWAYS AS (-id) STORED UNIQUE);

@@ -11,7 +11,7 @@ use walbraid_tests::process::{Process, run};
 
 #[tokio::test]
 async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_column() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher
         .run(&format!(
@@ -54,7 +54,7 @@ async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_col
 
 #[tokio::test]
 async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(
         "CREATE TABLE t (id serial PRIMARY KEY); CREATE SEQUENCE pooled INCREMENT 50;
@@ -137,7 +137,7 @@ mod long {
 
     #[tokio::test]
     async fn tables_that_were_never_copied_are_refused_only_if_they_lack_rows() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TABLE seeded (id int PRIMARY KEY); INSERT INTO seeded VALUES (0);
              CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id);
@@ -197,7 +197,7 @@ mod long {
 
     #[tokio::test]
     async fn a_sequence_that_is_ahead_goes_back_if_a_check_refuses_its_values() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY CHECK (id < 1000))")
             .await;
         let subscriber = bed.subscriber().await;
@@ -223,7 +223,7 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_with_the_grants_of_init_can_be_reversed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (old, new) = (bed.publisher().await, bed.subscriber().await);
         let (name, owner) = (&bed.name, format!("{}_owner", bed.name));
         bed.both(&format!(

@@ -76,7 +76,7 @@ const MIGRATIONS: &str = include_str!("ddl/migrations.sql");
 
 #[tokio::test]
 async fn migrations_arrive_and_only_an_irreproducible_rewrite_is_copied() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     migrate(&bed.publisher().await, MIGRATIONS).await;
     assert_same(&bed, &pipeline).await;
@@ -87,7 +87,7 @@ async fn migrations_arrive_and_only_an_irreproducible_rewrite_is_copied() {
 
 #[tokio::test]
 async fn an_inherited_check_becomes_not_valid_with_its_column_rewritten() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     let script = r#"CREATE TABLE sales (id int PRIMARY KEY, cents int) PARTITION BY RANGE (id)
         ALTER TABLE sales ADD CONSTRAINT "It's paid" CHECK (cents > 0) NOT VALID
@@ -108,7 +108,7 @@ async fn an_inherited_check_becomes_not_valid_with_its_column_rewritten() {
 
 #[tokio::test]
 async fn a_kind_that_is_not_carried_is_reported() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     let script = "CREATE TABLE t (id int PRIMARY KEY)
         CREATE RULE r AS ON DELETE TO t DO INSTEAD NOTHING
@@ -144,7 +144,7 @@ mod long {
     #[tokio::test]
     async fn migrations_arrive_through_lanes_in_both_orders() {
         for order in ["total", "dependency"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let mut pipeline = bed
                 .pipeline_with(&with_lanes(replicating(&bed), order))
                 .await;
@@ -157,7 +157,7 @@ mod long {
 
     #[tokio::test]
     async fn a_failed_statement_stops_until_someone_has_made_the_change() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         pipeline.catch_up().await;
@@ -181,7 +181,7 @@ mod long {
 
     #[tokio::test]
     async fn an_extension_arrives_and_the_capture_publishes_no_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let publisher = bed.publisher().await;
         let script = "CREATE EXTENSION citext
@@ -210,7 +210,7 @@ mod long {
 
     #[tokio::test]
     async fn a_command_while_the_capture_is_disabled_is_reported_and_marked() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         pipeline
@@ -236,7 +236,7 @@ mod long {
     #[tokio::test]
     async fn the_capture_survives_a_crash_of_the_publisher() {
         use walbraid_tests::stack::Server;
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, a int); CREATE INDEX i ON t (a)")
             .await;
         let mut pipeline = bed.set_up(&replicating(&bed)).await;
@@ -254,7 +254,7 @@ mod long {
 
     #[tokio::test]
     async fn a_command_with_an_outdated_snapshot_succeeds_and_its_loss_is_marked() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let (early, other) = (bed.publisher().await, bed.publisher().await);

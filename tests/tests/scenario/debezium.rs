@@ -109,8 +109,7 @@ mod long {
         let mut config = bed.config();
         config
             .remove_section("subscriber")
-            .remove_section("consumer")
-            .keep_export_defaults();
+            .remove_section("consumer");
         let publication = text
             .lines()
             .find_map(|line| line.strip_prefix("publication = "));
@@ -189,7 +188,7 @@ mod long {
         format: &str,
         theirs: &[(&str, &str)],
     ) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare_stream();
         let publisher = bed.publisher().await;
         publisher.run(tables).await;
         let our_topics = EventTopics::new(&bed, &bed.name);
@@ -279,7 +278,7 @@ mod long {
     /// Follows "Switch without a gap" in the guide.
     #[tokio::test]
     async fn the_export_continues_the_topics_of_debezium() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let topics = EventTopics::new(&bed, &bed.name);
         let publisher = bed.publisher().await;
         publisher
@@ -333,7 +332,7 @@ mod long {
     }
 
     async fn apply_with_the_jdbc_sink(format: &str) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let _topics = EventTopics::new(&bed, &bed.name);
         bed.both(include_str!("debezium/sink.sql")).await;
         let publisher = bed.publisher().await;

@@ -76,7 +76,7 @@ async fn assert_nothing_prepared(bed: &Bed) {
 #[tokio::test]
 async fn the_demo_shows_a_prepared_transaction_parallel_apply_and_the_offset() {
     let _only = DEMO.lock().await;
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     for statements in LEFTOVERS {
         publisher.run(statements).await;
@@ -95,7 +95,7 @@ async fn the_demo_shows_a_prepared_transaction_parallel_apply_and_the_offset() {
 
 #[tokio::test]
 async fn a_schema_that_the_demo_did_not_make_is_refused_and_left_alone() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher().await.run(FOREIGN).await;
     let said = demo(&bed, &[]).await.expect(2).stderr;
     assert!(said.contains("was not created by the demo"), "{said}");
@@ -106,7 +106,7 @@ async fn a_schema_that_the_demo_did_not_make_is_refused_and_left_alone() {
 
 #[tokio::test]
 async fn a_demo_leaves_the_stream_alone_that_the_shell_names() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
@@ -145,7 +145,7 @@ async fn told_to_end(bed: &Bed, when: &str) {
 #[tokio::test]
 async fn a_demo_that_is_told_to_end_leaves_no_process_and_no_slot() {
     let _only = DEMO.lock().await;
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let read = "EXISTS (SELECT FROM pg_stat_replication r WHERE r.pid = s.active_pid \
                 AND r.application_name = 'walbraid produce')";
     told_to_end(&bed, &format!("{read} AND {IS_PREPARED}")).await;
@@ -167,7 +167,7 @@ mod long {
             ("--partitions 4 --consumers 3", "lane 3"),
             ("--two-way", "conflicts on B"),
         ] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let output = run_demo(&bed, &format!("{options} --seconds 4 --rate 50")).await;
             assert!(output.contains(expected), "{output}");
         }
@@ -176,7 +176,7 @@ mod long {
     #[tokio::test]
     async fn a_demo_fails_if_the_subscriber_loses_the_prepared_transaction() {
         let _only = DEMO.lock().await;
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let servers = arguments(&bed);
         let mut arguments: Vec<&str> = servers.iter().map(String::as_str).collect();
         arguments.extend(["--seconds", "10", "--rate", "10"]);

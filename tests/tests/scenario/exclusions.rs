@@ -54,7 +54,7 @@ async fn read_status(pipeline: &Pipeline) -> Value {
 
 #[tokio::test]
 async fn excluded_data_stays_on_the_publisher_while_the_application_migrates() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     create_tables(&bed).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let pipeline = bed.set_up(&configure_replica(&bed)).await;
@@ -137,7 +137,7 @@ mod long {
 
     #[tokio::test]
     async fn what_stops_being_excluded_is_copied() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_tables(&bed).await;
         let pipeline = bed.set_up(&configure_replica(&bed)).await;
         let process = Process::start(&pipeline.config, &["run"]);
@@ -157,7 +157,7 @@ mod long {
 
     #[tokio::test]
     async fn an_exclusion_that_would_not_work_is_refused_before_setup() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_tables(&bed).await;
         let create = "CREATE TABLE root (id int PRIMARY KEY) PARTITION BY LIST (id);
             CREATE TABLE part PARTITION OF root DEFAULT;
@@ -202,12 +202,10 @@ mod long {
 
     #[tokio::test]
     async fn an_export_stops_at_a_hidden_name_that_no_catalog_has_shown_and_loses_nothing() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare_stream();
         create_tables(&bed).await;
         let mut config = alone(&bed);
-        config
-            .keep_export_defaults()
-            .text("export", "exclude_columns", "public.*.pin*");
+        config.text("export", "exclude_columns", "public.*.pin*");
         let mut pipeline = bed.set_up(&config).await;
         pipeline.start_producer();
         let mut exporter = Process::start(&pipeline.config, &["export"]);
@@ -223,7 +221,7 @@ mod long {
             .await;
         exporter.kill().await;
 
-        bed.write(alone(&bed).keep_export_defaults(), "walbraid");
+        bed.write(&alone(&bed), "walbraid");
         pipeline.restart_producer().await;
         let mut exporter = Process::start(&pipeline.config, &["export"]);
         exporter.expect_in_log(event("export_incomplete"));
@@ -235,12 +233,11 @@ mod long {
 
     #[tokio::test]
     async fn a_filtered_stream_refuses_other_readers_and_repairs_what_becomes_wanted() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare_stream();
         create_tables(&bed).await;
         let publisher = bed.publisher().await;
         let mut config = alone(&bed);
         config
-            .keep_export_defaults()
             .text("export", "include_tables", "public.orders")
             .text("export", "exclude_columns", "public.orders.*card");
         let mut pipeline = bed.set_up(&config).await;
@@ -270,9 +267,7 @@ mod long {
         bed.until_confirmed(&publisher.value("SELECT pg_current_wal_insert_lsn()").await)
             .await;
         bed.write(
-            alone(&bed)
-                .keep_export_defaults()
-                .text("export", "message_prefixes", "app"),
+            alone(&bed).text("export", "message_prefixes", "app"),
             "walbraid",
         );
         pipeline.restart_producer().await;

@@ -157,7 +157,7 @@ pub(crate) async fn events(bed: &Bed, table: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn a_stream_without_a_subscriber_exports_existing_rows_and_then_changes() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     publisher
         .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a'), (2, 'b')"))
@@ -217,7 +217,7 @@ mod long {
 
     #[tokio::test]
     async fn the_export_follows_migrations_beside_a_subscriber_with_four_lanes() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         bed.both(TABLE).await;
         publisher.run("INSERT INTO t VALUES (1, 'a')").await;
@@ -264,7 +264,7 @@ mod long {
 
     #[tokio::test]
     async fn tables_are_exported_when_they_join_or_on_request_and_marked_when_rows_vanish() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, role) = (bed.publisher().await, &bed.name);
         publisher
             .run(&format!(
@@ -336,7 +336,7 @@ mod long {
     #[tokio::test]
     async fn a_subscriber_and_an_export_share_a_slot_until_both_have_left() {
         for is_export_first in [true, false] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both(TABLE).await;
             let mut subscriber = bed.config();
             subscriber.text("snapshot", "mode", "initial");
@@ -377,7 +377,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_continues_after_an_lsn_that_the_topic_must_reach_back_to() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let lsn = async || publisher.value("SELECT pg_current_wal_insert_lsn()").await;
         let too_early = lsn().await;
@@ -423,7 +423,7 @@ mod long {
 
     #[tokio::test]
     async fn the_python_reader_of_the_tutorial_prints_every_row() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run("CREATE TABLE orders (id int PRIMARY KEY, v text)")

@@ -58,7 +58,7 @@ fn changes(envelopes: &[Value]) -> Vec<Value> {
 
 #[tokio::test]
 async fn an_independent_reader_reads_every_record_and_every_row() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         r#"CREATE TABLE "T t" (id int PRIMARY KEY, s int2, l int8, f float4, d float8, b bool,
                y bytea, t text, n numeric, "ä" text);
@@ -138,7 +138,7 @@ async fn an_independent_reader_reads_every_record_and_every_row() {
 
 #[tokio::test]
 async fn each_link_names_the_one_before_it() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;

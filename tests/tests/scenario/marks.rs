@@ -52,7 +52,7 @@ fn start(pipeline: &mut Pipeline) {
 
 /// Runs all cases, and returns the marks found and the marks expected.
 async fn run_cases(is_running: bool) -> [BTreeSet<String>; 2] {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher.run(cases::PUBLICATIONS).await;
     for Case { name, before, .. } in CASES {
@@ -222,12 +222,12 @@ async fn report_and_clear(bed: Bed) {
 
 #[tokio::test]
 async fn a_mark_is_reported_everywhere_until_it_is_cleared() {
-    report_and_clear(Bed::new().await).await;
+    report_and_clear(Bed::new().await.bare()).await;
 }
 
 #[tokio::test]
 async fn the_same_ddl_on_the_subscriber_clears_the_mark() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(cases::TABLES).await;
     let publisher = bed.publisher().await;
     publisher
@@ -256,7 +256,7 @@ async fn the_same_ddl_on_the_subscriber_clears_the_mark() {
 
 #[tokio::test]
 async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(cases::TABLES).await;
     let mut config = invoices(&bed).await;
     let (publisher, role) = (bed.publisher().await, &bed.name);
@@ -300,7 +300,7 @@ async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
 
 #[tokio::test]
 async fn a_mark_follows_its_table_to_a_new_name() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = bed.set_up(&invoices(&bed).await).await;
     start(&mut pipeline);
     bed.publisher().await.run(ADD_INVOICE).await;
@@ -347,7 +347,7 @@ async fn add_after_upgrade(bed: &Bed, pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn a_consumer_upgrades_a_schema_that_it_owns() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = bed.set_up(&invoices(&bed).await).await;
     bed.subscriber().await.run(TO_VERSION_3).await;
     add_after_upgrade(&bed, &mut pipeline).await;
@@ -357,7 +357,7 @@ async fn a_consumer_upgrades_a_schema_that_it_owns() {
 
 #[tokio::test]
 async fn a_consumer_that_cannot_upgrade_the_schema_exits_until_its_owner_has() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut config = invoices(&bed).await;
     let owner = bed.set_up(&config).await;
     let (subscriber, role) = (bed.subscriber().await, &bed.name);
@@ -415,7 +415,7 @@ mod long {
 
     #[tokio::test]
     async fn ddl_among_many_tables_marks_without_writing_the_whole_inventory() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(MANY_TABLES).await;
         let publish = "DROP PUBLICATION everything; INSERT INTO invoice VALUES (1);
@@ -453,6 +453,6 @@ mod long {
 
     #[tokio::test]
     async fn tables_are_tracked_on_the_oldest_servers() {
-        report_and_clear(Bed::on(Stack::own(14, 14).await).await).await;
+        report_and_clear(Bed::on(Stack::own(14, 14).await).await.bare()).await;
     }
 }

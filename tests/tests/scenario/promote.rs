@@ -85,7 +85,7 @@ fn list_obstacles(report: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn large_objects_and_scheduled_jobs_are_obstacles() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     bed.both("CREATE TABLE files (id int PRIMARY KEY, content text)")
         .await;
@@ -115,7 +115,7 @@ async fn large_objects_and_scheduled_jobs_are_obstacles() {
 
 #[tokio::test]
 async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher.run(SHOP).await;
     publisher
@@ -177,7 +177,7 @@ mod long {
     #[tokio::test]
     async fn parked_changes_are_applied_or_named() {
         // The open transaction would hold up the copies of other tests.
-        let bed = Bed::on(Stack::exclusive().await).await;
+        let bed = Bed::on(Stack::exclusive().await).await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher.run(SHOP).await;
         publisher
@@ -222,7 +222,7 @@ mod long {
 
     #[tokio::test]
     async fn a_first_copy_that_never_ran_is_an_obstacle_and_teardown_names_its_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.publisher().await.run(SHOP).await;
         let pipeline = bed.not_set_up(&replicate_everything(&bed));
         pipeline
@@ -245,7 +245,7 @@ mod long {
 
     #[tokio::test]
     async fn each_prepared_transaction_needs_a_decision_even_without_kafka() {
-        let bed = Bed::on(Stack::exclusive().await).await;
+        let bed = Bed::on(Stack::exclusive().await).await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher.run(SHOP).await;
         let mut config = replicate_everything(&bed);
@@ -302,7 +302,7 @@ mod long {
 
     #[tokio::test]
     async fn a_lane_that_is_behind_is_a_gap_until_the_topic_fills_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (tenant int PRIMARY KEY, v int)")
             .await;
@@ -340,7 +340,7 @@ mod long {
 
     #[tokio::test]
     async fn a_killed_promotion_continues_and_only_resync_all_lifts_the_fence() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher.run(SHOP).await;
         let mut pipeline = start(&bed, &replicate_everything(&bed)).await;
@@ -382,7 +382,7 @@ mod long {
 
     #[tokio::test]
     async fn a_plain_role_promotes_and_sequences_follow_their_rows() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let name = &bed.name;
         let schema = "CREATE TABLE t (id serial PRIMARY KEY);
@@ -420,7 +420,7 @@ mod long {
 
     #[tokio::test]
     async fn computed_defaults_and_views_behind_functions_are_current_after_a_promotion() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher
             .run(
@@ -458,7 +458,7 @@ mod long {
 
     #[tokio::test]
     async fn a_mistake_in_a_partition_is_found_and_an_interrupted_promotion_keeps_its_target() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);

@@ -49,7 +49,7 @@ async fn advises_resync(pipeline: &Pipeline, command: &str, code: i32) {
 
 #[tokio::test]
 async fn a_lost_slot_is_replaced_under_a_running_consumer() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = flowing(&bed, &bed.config()).await;
     pipeline
         .consumer()
@@ -101,7 +101,7 @@ mod long {
 
     #[tokio::test]
     async fn an_expired_or_deleted_topic() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (mut pipeline, subscriber) =
             (flowing(&bed, &bed.config()).await, bed.subscriber().await);
         let first = subscriber.value(INCARNATION).await;
@@ -154,7 +154,7 @@ mod long {
     /// A repair would write rows that the consumer then applies again, or hide a loss.
     #[tokio::test]
     async fn a_backlog_that_is_buried_or_expired_does_not_count_as_drained() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = flowing(&bed, &bed.config()).await;
         pipeline.consumer.take().unwrap().terminate().await;
         let publisher = bed.publisher().await;
@@ -181,7 +181,7 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_with_a_mistyped_name_does_not_cost_the_stream_its_slot() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = flowing(&bed, &bed.config()).await;
         pipeline.terminate().await;
         bed.publisher().await.until_free(&bed.name).await;
@@ -201,7 +201,7 @@ mod long {
     #[tokio::test]
     async fn the_remedy_of_a_notice_decides_whether_the_slot_is_replaced() {
         const REMEDY: &str = "walbraid.remedy";
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = flowing(&bed, &bed.config()).await;
         pipeline.terminate().await;
         let publisher = bed.publisher().await;
@@ -243,7 +243,7 @@ mod long {
 
     #[tokio::test]
     async fn a_dropped_publication_and_then_another_publisher() {
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         let mut pipeline = flowing(&bed, &bed.config()).await;
         pipeline.terminate().await;
         let publisher = bed.publisher().await;
@@ -259,7 +259,7 @@ mod long {
         pipeline.terminate().await;
 
         // As after pg_upgrade, the new server has a slot of the same name.
-        let upgraded = Bed::on(Stack::own(19, 19).await).await;
+        let upgraded = Bed::on(Stack::own(19, 19).await).await.bare();
         bed.publisher_url.clone_from(&upgraded.publisher_url);
         let publisher = bed.publisher().await;
         publisher.run(TABLES).await;
@@ -280,7 +280,7 @@ mod long {
 
     #[tokio::test]
     async fn only_a_copy_needs_the_acls_of_the_side_topics() {
-        let (kafka, bed) = (SecuredKafka::start(1).await, Bed::new().await);
+        let (kafka, bed) = (SecuredKafka::start(1).await, Bed::new().await.bare());
         bed.both(TABLES).await;
         let mut config = bed.config();
         kafka.configure(&mut config, "admin");
@@ -322,7 +322,7 @@ mod long {
             .await;
         pipeline.terminate().await;
 
-        let second = Bed::new().await;
+        let second = Bed::new().await.bare();
         second.subscriber().await.run(TABLES).await;
         kafka.configure(&mut config, "admin");
         config
@@ -335,7 +335,7 @@ mod long {
 
     #[tokio::test]
     async fn chunks_that_expire_before_they_are_loaded_are_copied_again() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         bed.publisher().await.run(CHANGE).await;
         let mut pipeline = bed
@@ -364,7 +364,7 @@ mod long {
     /// A prepared transaction blocks slot creation on the whole server, so this test has its own.
     #[tokio::test]
     async fn several_lanes_a_prepared_transaction_and_a_second_subscriber() {
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         let mut config = bed.config();
         config
             .set("kafka", "partitions", 3)
@@ -374,7 +374,7 @@ mod long {
             .consumer()
             .expect(&[LANE])
             .expect_in_log(event("foreign_record"));
-        let other = Bed::new().await;
+        let other = Bed::new().await.bare();
         other.subscriber().await.run(TABLES).await;
         config
             .text("subscriber", "url", &other.subscriber_url)

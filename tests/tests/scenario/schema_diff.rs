@@ -30,7 +30,7 @@ const NONE: [&str; 0] = [];
 /// way when the subscriber is changed.
 #[tokio::test]
 async fn a_publisher_that_was_migrated_first_needs_one_command() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE first (id int PRIMARY KEY);
          CREATE TABLE kept (id int PRIMARY KEY, code text);
@@ -113,7 +113,7 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
 
 #[tokio::test]
 async fn only_the_scope_is_compared_and_no_rename_is_guessed() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE other (id int PRIMARY KEY);
          CREATE TABLE t (id int PRIMARY KEY, old text, kind varchar(9), hidden int);
@@ -161,7 +161,7 @@ async fn only_the_scope_is_compared_and_no_rename_is_guessed() {
 
 #[tokio::test]
 async fn existing_rows_and_indexes_follow_the_publisher() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let double = "FUNCTION scale(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 *";
     bed.both(&format!(
         "CREATE {double} 2; END'; CREATE TABLE t (id serial PRIMARY KEY);
@@ -211,7 +211,7 @@ async fn existing_rows_and_indexes_follow_the_publisher() {
 
 #[tokio::test]
 async fn the_whole_schema_is_created_with_its_owners_and_grants() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let role = &bed.name;
     let schema = format!(

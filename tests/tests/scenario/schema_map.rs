@@ -160,7 +160,9 @@ impl MappedStream {
 }
 
 async fn create_bed_beside(bed: &Bed) -> Bed {
-    Bed::on(bed.stack.between(&bed.stack, &bed.stack)).await
+    Bed::on(bed.stack.between(&bed.stack, &bed.stack))
+        .await
+        .bare()
 }
 
 fn quote(name: &str) -> String {

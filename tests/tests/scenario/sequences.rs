@@ -30,7 +30,7 @@ async fn until_value(session: &Session, sequence: &str, value: i64) {
 
 #[tokio::test]
 async fn sequences_follow_the_rows_and_the_publisher() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id serial PRIMARY KEY); CREATE SEQUENCE by_client INCREMENT 50")
         .await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;

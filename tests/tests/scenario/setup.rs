@@ -13,7 +13,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 /// Only its last step is missing, and its producer does not need that one.
 #[tokio::test]
 async fn a_setup_that_was_cut_off_after_its_producer_could_run_is_finished_from_where_it_began() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     let subscriber = bed.subscriber().await;
@@ -43,7 +43,7 @@ async fn a_setup_that_was_cut_off_after_its_producer_could_run_is_finished_from_
 /// Its name was a slip, and is put right; the slot's is the same.
 #[tokio::test]
 async fn a_slot_that_another_stream_was_announced_with_is_refused() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let config = bed.write(&bed.config(), "walbraid");
     let open = bed.publisher().await;
@@ -65,7 +65,7 @@ async fn a_slot_that_another_stream_was_announced_with_is_refused() {
 /// Slot and WAL stay the same.
 #[tokio::test]
 async fn the_publishers_database_may_be_renamed() {
-    let mut bed = Bed::new().await;
+    let mut bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut config = bed.config();
     let mut pipeline = bed.pipeline_with(&config).await;
@@ -98,7 +98,7 @@ async fn the_publishers_database_may_be_renamed() {
 
 #[tokio::test]
 async fn a_database_that_is_its_own_subscriber_is_refused() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut config = bed.config();
     let same = format!("{}?application_name=other", bed.publisher_url);

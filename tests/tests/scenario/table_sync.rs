@@ -66,7 +66,7 @@ async fn assert_synchronized(bed: &Bed, pipeline: &Pipeline) {
 
 #[tokio::test]
 async fn a_first_copy_catches_up_with_every_kind_of_table() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(
         "CREATE TYPE mood AS ENUM ('ok', 'sad');
@@ -124,7 +124,7 @@ async fn a_first_copy_catches_up_with_every_kind_of_table() {
 
 #[tokio::test]
 async fn readers_and_other_tables_do_not_notice_a_resync() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(
         "CREATE TABLE parent (id int PRIMARY KEY, v text);

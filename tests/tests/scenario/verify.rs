@@ -28,7 +28,7 @@ async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
 
 #[tokio::test]
 async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let table = "CREATE TABLE t (id int PRIMARY KEY, at timestamp, day date, list timestamp[])";
     publisher.run(table).await;
@@ -54,7 +54,7 @@ async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone
 
 #[tokio::test]
 async fn a_stream_at_rest_is_compared_and_repaired() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         r#"CREATE TABLE keyed (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, "it's" text,
                                size int GENERATED ALWAYS AS (length("it's")) STORED);
@@ -133,7 +133,7 @@ mod long {
     }
 
     async fn start(partitions: u32, order: &str) -> (Bed, Pipeline) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TABLE hot1 (id int PRIMARY KEY, n int); CREATE TABLE history (id int);
              CREATE TABLE hot2 (LIKE hot1 INCLUDING ALL);
@@ -217,7 +217,7 @@ mod long {
 
     #[tokio::test]
     async fn filters_types_collations_and_a_truncate_cause_no_false_alarm() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher
             .run(
@@ -298,7 +298,7 @@ mod long {
 
     #[tokio::test]
     async fn open_and_prepared_transactions_versions_and_encodings_do_not_matter() {
-        let bed = Bed::on(Stack::own(19, 14).await).await;
+        let bed = Bed::on(Stack::own(19, 14).await).await.bare();
         let admin = Session::open(&bed.stack.addresses.subscriber_url).await;
         let name = &bed.name;
         admin.run(&format!("DROP DATABASE {name}")).await;
@@ -350,7 +350,7 @@ mod long {
 
     #[tokio::test]
     async fn commits_that_become_visible_out_of_order_are_aligned() {
-        let bed = Bed::on(Stack::own(14, 19).await).await;
+        let bed = Bed::on(Stack::own(14, 19).await).await.bare();
         bed.both("CREATE TABLE t (id int)").await;
         let mut pipeline = bed.pipeline().await;
         let write = async |settings: &str, statement: &str| {
@@ -430,7 +430,7 @@ mod long {
 
     #[tokio::test]
     async fn a_two_way_stream_reports_only_the_differences_that_persist() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1), (2)")
             .await;
         let mut pipeline = bed
@@ -462,7 +462,7 @@ mod long {
 
     #[tokio::test]
     async fn values_that_hash_alike_in_an_index_are_differences() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE DOMAIN code AS varchar(9) COLLATE \"POSIX\" CHECK (VALUE <> '');
              CREATE TABLE t (id int PRIMARY KEY, i int8, j int2, a text, b code, c char(3),

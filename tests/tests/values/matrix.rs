@@ -210,7 +210,7 @@ async fn every_type_under_every_operation_and_identity_between_versions() {
             if !all && !is_wanted {
                 continue;
             }
-            let bed = Bed::on(shared.between(publisher, subscriber)).await;
+            let bed = Bed::on(shared.between(publisher, subscriber)).await.bare();
             check(&bed, &format!("{from} to {to}")).await;
         }
     }
@@ -221,7 +221,7 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn every_type_is_copied_and_then_found_by_updates() {
-        let (bed, tables) = (Bed::new().await, Table::all());
+        let (bed, tables) = (Bed::new().await.bare(), Table::all());
         let definitions: String = tables.iter().map(Table::definition).collect();
         bed.both(&format!("{EXTENSIONS}; {OWN}; {definitions}"))
             .await;

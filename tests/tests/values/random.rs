@@ -234,7 +234,7 @@ async fn random_schemas_with_random_values_and_statements() {
     let first = setting("WALBRAID_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
     let rounds = setting("WALBRAID_ROUNDS").unwrap_or(soak::count(50, 500));
     eprintln!("{rounds} rounds from seed {first} on");
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;
     let mut pipeline = bed.pipeline().await;
     // A table is marked until the subscriber has repeated the DDL.

@@ -18,7 +18,7 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_names_a_full_registry_and_continues_when_it_has_room() {
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.bare().watched();
         bed.both(TABLE).await;
         let registry = Front::of(&bed.stack.addresses.registry_url).await;
         let mut config = bed.config();
@@ -46,7 +46,7 @@ mod long {
 
     #[tokio::test]
     async fn an_exporter_names_a_read_only_subject_and_continues_when_it_is_writable() {
-        let bed = Bed::new().await.unwatched("there is no subscriber");
+        let bed = Bed::new().await.bare().unwatched("there is no subscriber");
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let registry = Front::of(&bed.stack.addresses.registry_url).await;
@@ -81,6 +81,7 @@ mod long {
         let stack = Stack::with_empty_registry().await;
         let bed = Bed::on(stack)
             .await
+            .bare()
             .unwatched("only the teardown meets a fault");
         bed.both(TABLE).await;
         let url = &bed.stack.addresses.registry_url;
@@ -109,8 +110,8 @@ mod long {
     #[tokio::test]
     async fn without_a_registry_a_hidden_roster_keeps_the_shared_slot() {
         let kafka = SecuredKafka::start(1).await;
-        let bed = Bed::new().await.unwatched("no row is written");
-        let second = Bed::new().await.unwatched("no row is written");
+        let bed = Bed::new().await.bare().unwatched("no row is written");
+        let second = Bed::new().await.bare().unwatched("no row is written");
         bed.both(TABLE).await;
         second.subscriber().await.run(TABLE).await;
         let mut config = bed.config();
@@ -148,8 +149,8 @@ mod long {
 
     #[tokio::test]
     async fn the_first_join_needs_the_registry_that_the_stream_uses() {
-        let bed = Bed::new().await.unwatched("no row is written");
-        let second = Bed::new().await.unwatched("no row is written");
+        let bed = Bed::new().await.bare().unwatched("no row is written");
+        let second = Bed::new().await.bare().unwatched("no row is written");
         bed.both(TABLE).await;
         second.subscriber().await.run(TABLE).await;
         let mut first = bed.pipeline().await;

@@ -9,7 +9,7 @@ mod long {
 
     #[tokio::test]
     async fn a_batch_that_misses_a_row_does_not_commit_unnoticed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TABLE whole (id int PRIMARY KEY, v int);
              CREATE TABLE holed (id text PRIMARY KEY, v int);

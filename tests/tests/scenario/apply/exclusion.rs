@@ -5,7 +5,7 @@ use walbraid_tests::log::event;
 
 #[tokio::test]
 async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE ticket (id int PRIMARY KEY, state text);
          CREATE SCHEMA repack; CREATE TABLE repack.log_2025 (id int PRIMARY KEY)",
@@ -49,7 +49,7 @@ async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
 
 #[tokio::test]
 async fn no_kind_of_change_reaches_an_excluded_table() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE kept (id int PRIMARY KEY); CREATE TABLE \"a.b\" (id int PRIMARY KEY)")
         .await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);

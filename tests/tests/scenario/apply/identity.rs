@@ -7,7 +7,7 @@ const NOISE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1
 
 #[tokio::test]
 async fn a_row_with_an_xml_declaration_is_found_by_its_published_text() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (n int, x xml); ALTER TABLE t REPLICA IDENTITY FULL;
          INSERT INTO t SELECT n, '<?xml version=\"1.0\"?><a/>' FROM generate_series(1, 2) n",
@@ -23,7 +23,7 @@ async fn a_row_with_an_xml_declaration_is_found_by_its_published_text() {
 
 #[tokio::test]
 async fn a_toasted_value_that_did_not_change_is_kept() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE d (id int PRIMARY KEY, big text, v int);
          CREATE TABLE i (id int PRIMARY KEY, u int NOT NULL UNIQUE, big text, v int);
@@ -58,7 +58,7 @@ async fn a_toasted_value_that_did_not_change_is_kept() {
 
 #[tokio::test]
 async fn a_key_that_is_itself_toasted() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE k (id text, note text, v int, PRIMARY KEY (id))")
         .await;
     bed.both("ALTER TABLE k ALTER id SET STORAGE EXTERNAL, ALTER note SET STORAGE EXTERNAL")
@@ -82,7 +82,7 @@ async fn a_key_that_is_itself_toasted() {
 
 #[tokio::test]
 async fn equal_rows_without_a_key_are_changed_one_at_a_time() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE nn (a int, b int); ALTER TABLE nn REPLICA IDENTITY FULL")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -110,7 +110,7 @@ async fn equal_rows_without_a_key_are_changed_one_at_a_time() {
 
 #[tokio::test]
 async fn a_composite_of_nulls_is_not_null_and_rows_without_columns_are_counted() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TYPE pair AS (x int, y text);
          CREATE TABLE c (a int, p pair); ALTER TABLE c REPLICA IDENTITY FULL;
@@ -144,7 +144,7 @@ async fn rows_are_found_by_domains_over_types_of_every_kind() {
         ("int4multirange", ["'{[1,5)}'", "'{}'", "'{(,)}'"]),
         ("numeric(6,2)", ["1.005", "'NaN'", "0"]),
     ];
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut schema = "CREATE TYPE mood AS ENUM ('sad', 'calm', 'angry');
          CREATE TYPE pair AS (x int, y text); CREATE DOMAIN mood_domain AS mood;"
         .to_owned();
@@ -178,7 +178,7 @@ async fn rows_are_found_by_domains_over_types_of_every_kind() {
 
 #[tokio::test]
 async fn identity_changes_on_the_way() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, u int NOT NULL UNIQUE, v int)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -205,7 +205,7 @@ async fn identity_changes_on_the_way() {
 
 #[tokio::test]
 async fn tables_whose_rows_cannot_be_found_well_are_told_before_the_first_row() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE nothing (id int PRIMARY KEY); ALTER TABLE nothing REPLICA IDENTITY NOTHING;
          CREATE TABLE later (id int PRIMARY KEY DEFERRABLE);
@@ -290,7 +290,7 @@ async fn tables_whose_rows_cannot_be_found_well_are_told_before_the_first_row() 
 
 #[tokio::test]
 async fn a_partition_keeps_its_identity_when_its_root_becomes_full() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     publisher
         .run("ALTER PUBLICATION everything SET (publish_via_partition_root = true)")
@@ -357,7 +357,7 @@ const KEYS: &[(&str, &str, [&str; 2])] = &[
 
 #[tokio::test]
 async fn rows_are_found_where_the_subscriber_rounds() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     for (number, (published, held, _)) in KEYS.iter().enumerate() {
         for (session, kind) in [(&publisher, published), (&subscriber, held)] {
@@ -394,7 +394,7 @@ async fn rows_are_found_where_the_subscriber_rounds() {
 
 #[tokio::test]
 async fn rows_that_only_their_index_tells_apart() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE COLLATION insensitive (provider = icu, locale = 'und-u-ks-level2',
                                        deterministic = false);

@@ -119,7 +119,7 @@ async fn read_explained(pipeline: &Pipeline) -> Value {
 async fn split_units_show_only_prefixes_through_kills_and_local_ddl() {
     for seed in soak::seeds(10) {
         eprintln!("seed {seed}");
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = write_backlog(&bed, seed).await;
         let watch = Watch::start(&bed.subscriber_url, IS_PREFIX).await;
         pipeline.start_consumer();
@@ -140,7 +140,7 @@ async fn split_units_show_only_prefixes_through_kills_and_local_ddl() {
 #[tokio::test]
 async fn a_hot_row_delays_only_its_own_changes_unless_a_slot_reads_them() {
     for has_slot in [false, true] {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = write_backlog(&bed, 1).await;
         let subscriber = bed.subscriber().await;
         if has_slot {
@@ -162,7 +162,7 @@ async fn a_hot_row_delays_only_its_own_changes_unless_a_slot_reads_them() {
 
 #[tokio::test]
 async fn a_slot_that_appears_among_split_units_reads_the_changes_in_order() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = write_backlog(&bed, 1).await;
     let subscriber = bed.subscriber().await;
     let set_stall = async |seconds: f32| {

@@ -14,7 +14,7 @@ async fn names_with_capitals_quotes_dots_and_foreign_letters_stay_apart() {
         r#"public."1st""#,
         r#"public."_x0031_st""#,
     ];
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(r#"CREATE SCHEMA "My Schema"; CREATE SCHEMA "my.schema""#)
         .await;
     for table in tables {
@@ -45,7 +45,7 @@ async fn names_with_capitals_quotes_dots_and_foreign_letters_stay_apart() {
 /// Escaped, schema and table together have 880 characters; a registry may keep fewer of a subject.
 #[tokio::test]
 async fn names_of_63_characters_that_all_need_escaping() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (dots, dashes, dollars) = (".".repeat(63), "-".repeat(63), "$".repeat(63));
     let twin = format!("{}.", &dashes[1..]);
     bed.both(&format!("CREATE SCHEMA \"{dots}\"")).await;

@@ -92,7 +92,7 @@ impl Load {
     }
 
     async fn check(&self) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = self.written(&bed).await;
         let watch = self.watch(&bed).await;
         pipeline.start_consumer();
@@ -294,7 +294,7 @@ async fn parallel_apply_while_a_unique_index_is_added() {
             }
         },
     };
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = LOAD.written(&bed).await;
     let watch = LOAD.watch(&bed).await;
     pipeline.start_consumer();

@@ -113,12 +113,12 @@ const UNDER_THE_ROOT: &str = "ALTER PUBLICATION everything SET (publish_via_part
 
 #[tokio::test]
 async fn partitions_come_and_go_while_they_are_published_by_leaf() {
-    check(&Bed::new().await, ALIKE).await;
+    check(&Bed::new().await.bare(), ALIKE).await;
 }
 
 #[tokio::test]
 async fn partitions_come_and_go_while_they_are_published_by_root() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher().await.run(UNDER_THE_ROOT).await;
     make(&bed, ALIKE).await;
     let mut pipeline = bed.pipeline().await;
@@ -135,14 +135,14 @@ async fn partitions_come_and_go_while_they_are_published_by_root() {
 
 #[tokio::test]
 async fn a_root_is_applied_to_a_table_that_is_partitioned_otherwise_or_not_at_all() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher().await.run(UNDER_THE_ROOT).await;
     check(&bed, OTHERWISE).await;
 }
 
 #[tokio::test]
 async fn partitioned_tables_are_repaired_and_copied() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher().await.run(UNDER_THE_ROOT).await;
     check_every_writer(&bed, OTHERWISE).await;
 }
@@ -159,7 +159,7 @@ async fn rows_move_between_partitions_while_others_are_updated() {
         )],
     )];
     for root in [false, true] {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         if root {
             bed.publisher().await.run(UNDER_THE_ROOT).await;
         }
@@ -189,7 +189,7 @@ async fn rows_move_between_partitions_while_others_are_updated() {
 async fn a_partition_that_the_subscriber_lacks_stops_by_its_name() {
     let tables = "CREATE TABLE ev (id int) PARTITION BY RANGE (id);
          CREATE TABLE ev_0 PARTITION OF ev FOR VALUES FROM (0) TO (10)";
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(tables).await;
     let mut pipeline = bed.pipeline().await;
     let late = "CREATE TABLE \"ev 1\" PARTITION OF ev FOR VALUES FROM (10) TO (20)";

@@ -6,7 +6,7 @@ use walbraid_tests::watch::Watch;
 
 #[tokio::test]
 async fn a_mixed_load_arrives_and_no_reader_sees_half_of_a_transaction() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
@@ -20,7 +20,7 @@ async fn a_mixed_load_arrives_and_no_reader_sees_half_of_a_transaction() {
 
 #[tokio::test]
 async fn what_was_committed_while_nothing_ran_arrives() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
@@ -37,7 +37,7 @@ async fn what_was_committed_while_nothing_ran_arrives() {
 
 #[tokio::test]
 async fn each_transaction_is_one_target_transaction_where_the_group_is_one() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let mut config = bed.config();
     config.set("consumer", "group", 1);
@@ -63,7 +63,7 @@ async fn each_transaction_is_one_target_transaction_where_the_group_is_one() {
 
 #[tokio::test]
 async fn the_order_of_commits_is_kept_across_sessions() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE a (n bigint); CREATE TABLE b (n bigint)")
         .await;
     bed.both("INSERT INTO a VALUES (0); INSERT INTO b VALUES (0)")
@@ -86,7 +86,7 @@ async fn the_order_of_commits_is_kept_across_sessions() {
 
 #[tokio::test]
 async fn a_transaction_rolled_back_leaves_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -113,7 +113,7 @@ async fn a_transaction_rolled_back_leaves_nothing() {
 
 #[tokio::test]
 async fn time_limits_and_text_settings_of_the_databases_change_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY, names text[], day date, span interval, ratio float8);
          CREATE TABLE local (id int PRIMARY KEY,

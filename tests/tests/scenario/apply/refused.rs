@@ -92,7 +92,7 @@ const CASES: &[Case] = &[
 
 #[tokio::test]
 async fn values_that_the_subscriber_does_not_take_are_told_by_column_and_type() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher()
         .await
         .run("CREATE TYPE mood AS ENUM ('calm', 'secret')")
@@ -129,7 +129,7 @@ async fn values_that_the_subscriber_does_not_take_are_told_by_column_and_type() 
 
 #[tokio::test]
 async fn a_character_that_the_subscribers_encoding_lacks_is_told_by_column_and_not_shown() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let admin = Session::open(&bed.stack.addresses.subscriber_url).await;
     let name = &bed.name;
     admin.run(&format!("DROP DATABASE {name}")).await;

@@ -5,7 +5,7 @@ use walbraid_tests::log::event;
 
 #[tokio::test]
 async fn columns_are_matched_by_name() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher()
         .await
         .run("CREATE TABLE t (id int PRIMARY KEY, a text, b int, c varchar(5))")
@@ -35,7 +35,7 @@ async fn columns_are_matched_by_name() {
 
 #[tokio::test]
 async fn columns_that_the_subscriber_makes_itself() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE g (id int PRIMARY KEY, x int,
              y int GENERATED ALWAYS AS (x * 2) STORED UNIQUE);
@@ -62,7 +62,7 @@ async fn columns_that_the_subscriber_makes_itself() {
 
 /// A table `g` whose columns `v` and `w` the subscriber generates.
 async fn generated() -> (Bed, Pipeline) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let table = "CREATE TABLE g (id int PRIMARY KEY, x numeric, s text";
     let plain = format!("{table}, v numeric, w text)");
     bed.publisher().await.run(&plain).await;
@@ -127,7 +127,7 @@ async fn a_published_column_that_the_subscriber_generates_otherwise_stops() {
 
 #[tokio::test]
 async fn a_rule_that_would_swallow_changes_stops() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let subscriber = bed.subscriber().await;
     subscriber
@@ -155,7 +155,7 @@ async fn a_rule_that_would_swallow_changes_stops() {
 
 #[tokio::test]
 async fn a_table_that_changes_in_the_middle_of_a_transaction() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher()
         .await
         .run("CREATE TABLE t (id int PRIMARY KEY, a int)")
@@ -186,7 +186,7 @@ async fn a_table_that_changes_in_the_middle_of_a_transaction() {
 
 #[tokio::test]
 async fn a_table_created_while_the_pipeline_runs() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -206,7 +206,7 @@ async fn a_table_created_while_the_pipeline_runs() {
 
 #[tokio::test]
 async fn partitions_under_their_own_names_and_under_the_roots() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let tables = "CREATE TABLE ev (id int, region text, v int, PRIMARY KEY (id, region))
              PARTITION BY LIST (region);
          CREATE TABLE ev_a PARTITION OF ev FOR VALUES IN ('a');
@@ -232,7 +232,7 @@ async fn partitions_under_their_own_names_and_under_the_roots() {
 
 #[tokio::test]
 async fn subscriber_triggers_fire_as_in_native_replication() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     bed.subscriber()
         .await

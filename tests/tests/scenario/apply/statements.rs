@@ -117,13 +117,13 @@ const CASES: &[Case] = &[
 
 #[tokio::test]
 async fn statements_of_every_kind_arrive_as_the_rows_that_they_changed() {
-    check(&Bed::new().await, CASES).await;
+    check(&Bed::new().await.bare(), CASES).await;
 }
 
 /// With blocks before the commit a savepoint that is rolled back is taken out again.
 #[tokio::test]
 async fn ten_thousand_savepoints_and_a_copy() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE sp (id int PRIMARY KEY, v text)")
         .await;
     let publisher = bed.publisher().await;
@@ -164,7 +164,7 @@ async fn two_sessions_truncate_crosswise() {
         "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)",
         &[Run("INSERT INTO a VALUES (1); INSERT INTO b VALUES (1)")],
     )];
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     make(&bed, TABLES).await;
     let mut config = bed.config();
     config.set("consumer", "workers", 4);

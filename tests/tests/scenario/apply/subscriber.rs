@@ -94,7 +94,7 @@ const TROUBLES: &[Trouble] = &[
 
 #[tokio::test]
 async fn a_right_that_is_taken_away_and_a_policy_stop_by_table_and_nothing_is_lost() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (LIKE t INCLUDING ALL);
          CREATE TABLE owned (LIKE t INCLUDING ALL)",
@@ -138,7 +138,7 @@ async fn a_right_that_is_taken_away_and_a_policy_stop_by_table_and_nothing_is_lo
 /// Partitions that are truncated together are truncated as their root.
 #[tokio::test]
 async fn check_names_a_root_that_may_not_be_truncated() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE par (id int PRIMARY KEY); CREATE TABLE owned (id int PRIMARY KEY);
          CREATE TABLE chi (id int PRIMARY KEY REFERENCES par) PARTITION BY HASH (id);
@@ -224,7 +224,7 @@ const ALTERED: &[Case] = &[
 
 #[tokio::test]
 async fn tables_of_the_subscriber_are_altered_while_they_are_written() {
-    check(&Bed::new().await, ALTERED).await;
+    check(&Bed::new().await.bare(), ALTERED).await;
 }
 
 /// What an attacker, or a careless user, puts in the way of names that are not qualified.
@@ -260,7 +260,7 @@ CREATE FUNCTION public.format_type(pg_catalog.oid, pg_catalog.int4) RETURNS pg_c
 
 #[tokio::test]
 async fn operators_functions_and_types_of_the_users_own_are_not_taken_for_the_servers() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TYPE mood AS ENUM ('calm', 'other');
          CREATE TABLE t (id int PRIMARY KEY, v int, w text, m mood);
@@ -300,7 +300,7 @@ async fn operators_functions_and_types_of_the_users_own_are_not_taken_for_the_se
 
 #[tokio::test]
 async fn triggers_fire_once_for_a_row_also_after_a_session_was_ended() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE fired (name text, id int)")
         .await;
     let subscriber = bed.subscriber().await;
@@ -345,7 +345,7 @@ async fn triggers_fire_once_for_a_row_also_after_a_session_was_ended() {
 /// From one server to the next and on to a third, all tables published everywhere.
 #[tokio::test]
 async fn a_subscriber_that_is_a_publisher_too_keeps_what_it_knows_of_its_streams() {
-    let (first, second) = (Bed::new().await, Bed::new().await);
+    let (first, second) = (Bed::new().await.bare(), Bed::new().await.bare());
     let table = "CREATE TABLE t (id int PRIMARY KEY, v int)";
     first.publisher().await.run(table).await;
     second.both(table).await;

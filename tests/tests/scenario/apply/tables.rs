@@ -104,18 +104,18 @@ const CASES: &[Case] = &[
 
 #[tokio::test]
 async fn tables_of_every_shape_arrive() {
-    check(&Bed::new().await, CASES).await;
+    check(&Bed::new().await.bare(), CASES).await;
 }
 
 #[tokio::test]
 async fn tables_of_every_shape_are_repaired_and_copied() {
-    check_every_writer(&Bed::new().await, CASES).await;
+    check_every_writer(&Bed::new().await.bare(), CASES).await;
 }
 
 #[tokio::test]
 async fn a_table_of_1600_columns_is_changed_by_many_rows_at_once() {
     let columns: String = (1..1600).map(|number| format!(", c{number} int")).collect();
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(&format!(
         "CREATE TABLE wide (id int PRIMARY KEY{columns});
          CREATE TABLE whole (id int{columns}); ALTER TABLE whole REPLICA IDENTITY FULL"
@@ -139,7 +139,7 @@ async fn a_table_of_1600_columns_is_changed_by_many_rows_at_once() {
 
 #[tokio::test]
 async fn a_column_of_the_subscriber_that_nobody_fills_stops_by_name_until_it_has_a_default() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let table = "CREATE TABLE t (id int PRIMARY KEY)";
     bed.both(table).await;
     bed.subscriber()

@@ -6,7 +6,7 @@ use walbraid_tests::bed::Bed;
 
 #[tokio::test]
 async fn a_transaction_of_many_rows_travels_in_parts() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
         .await;
     let mut config = bed.config();
@@ -30,7 +30,7 @@ async fn a_transaction_of_many_rows_travels_in_parts() {
 
 #[tokio::test]
 async fn a_row_larger_than_a_record_is_split_and_joined() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text, b bytea)")
         .await;
     bed.both("ALTER TABLE t REPLICA IDENTITY FULL").await;
@@ -61,7 +61,7 @@ async fn a_row_larger_than_a_record_is_split_and_joined() {
 
 #[tokio::test]
 async fn keys_handed_on_and_swapped_inside_a_transaction() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE e (id int PRIMARY KEY, v text)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -92,7 +92,7 @@ async fn keys_handed_on_and_swapped_inside_a_transaction() {
 
 #[tokio::test]
 async fn a_unique_value_handed_over_between_transactions() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE h (id int PRIMARY KEY, u int UNIQUE)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -122,7 +122,7 @@ async fn a_unique_value_handed_over_between_transactions() {
 
 #[tokio::test]
 async fn messages_pass_without_harm() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -145,7 +145,7 @@ async fn messages_pass_without_harm() {
 
 #[tokio::test]
 async fn a_quiet_publication_does_not_hold_the_publishers_wal() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher

@@ -165,7 +165,7 @@ fn table(number: usize, kind: &str) -> String {
 
 #[tokio::test]
 async fn values_of_every_type_arrive_as_they_left() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut schema = OWN_TYPES.to_owned();
     let (mut insert, mut change) = (String::new(), String::new());
     for (number, (kind, values)) in TYPES.iter().enumerate() {
@@ -223,7 +223,7 @@ async fn rows_without_a_key_are_found_by_their_values() {
         "citext",
         "int4range",
     ];
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut schema = OWN_TYPES.to_owned();
     let (mut insert, mut delete) = (String::new(), String::new());
     for (number, (kind, values)) in TYPES
@@ -258,7 +258,7 @@ async fn rows_without_a_key_are_found_by_their_values() {
 
 #[tokio::test]
 async fn a_value_that_was_left_out_stops_the_producer_and_nothing_behind_it_is_confirmed() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY, big text);
          ALTER TABLE t ALTER big SET STORAGE EXTERNAL",

@@ -6,7 +6,9 @@ use walbraid_tests::soak;
 use walbraid_tests::stack::Stack;
 
 async fn check(publisher: u32, subscriber: u32) {
-    let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
+    let bed = Bed::on(Stack::own(publisher, subscriber).await)
+        .await
+        .bare();
     bed.both(bank::SCHEMA).await;
     bed.both(
         "CREATE TABLE big (id int PRIMARY KEY, v text); ALTER TABLE big REPLICA IDENTITY FULL",
@@ -67,7 +69,7 @@ async fn between_versions_in_the_middle() {
 async fn version_19_replicates_with_wal_level_replica() {
     let stack = Stack::own(19, 19).await;
     stack.configure_publisher(&[("wal_level", "replica")]).await;
-    let bed = Bed::on(stack).await;
+    let bed = Bed::on(stack).await.bare();
     bed.both(bank::SCHEMA).await;
     bed.not_set_up(&bed.config())
         .run(&["check"])

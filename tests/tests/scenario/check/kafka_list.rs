@@ -21,7 +21,10 @@ mod long {
 
     #[tokio::test]
     async fn the_printed_list_suffices_and_each_gap_is_named() {
-        let (bed, kafka) = tokio::join!(Bed::new(), SecuredKafka::with_policy(&[]));
+        let (bed, kafka) = tokio::join!(
+            async { Bed::new().await.bare() },
+            SecuredKafka::with_policy(&[])
+        );
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let main = format!("{}-serverless-capped", bed.name);
         let mut config = bed.config();

@@ -39,7 +39,7 @@ async fn run_fixes(subscriber: &Session, findings: &[Value]) {
 
 #[tokio::test]
 async fn domain_defaults_and_triggers_fill_unpublished_columns() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE a (id serial PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
          CREATE TABLE no_columns (); ALTER TABLE no_columns REPLICA IDENTITY FULL",
@@ -71,7 +71,7 @@ async fn domain_defaults_and_triggers_fill_unpublished_columns() {
 
 #[tokio::test]
 async fn each_mismatch_is_reported_and_the_suggested_sql_fixes_it() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     for name in ["a", "b", "c", "d", "\"e'; \"\"E\"", "f", "g", "h"] {
         bed.both(&format!(
             "CREATE TABLE {name} (id int PRIMARY KEY, \"V\" numeric)"
@@ -130,7 +130,7 @@ async fn each_mismatch_is_reported_and_the_suggested_sql_fixes_it() {
 
 #[tokio::test]
 async fn missing_privileges_are_reported_once_and_the_suggested_sql_grants_them() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE SCHEMA \"a.b\"; CREATE TABLE \"a.b\".t (id int PRIMARY KEY);
          CREATE TABLE owned (id int PRIMARY KEY);
@@ -169,7 +169,7 @@ async fn missing_privileges_are_reported_once_and_the_suggested_sql_grants_them(
 
 #[tokio::test]
 async fn hundreds_of_tables_give_a_short_report() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     for (session, columns) in [
         (bed.publisher().await, "id int PRIMARY KEY, v float8"),
         (bed.subscriber().await, "id int, v float4"),

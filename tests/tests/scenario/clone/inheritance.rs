@@ -69,7 +69,7 @@ mod long {
 
     #[tokio::test]
     async fn a_disk_snapshot_is_refused_repaired_marked_and_verified() {
-        let rig = ClusterBed::for_clone(18).await;
+        let rig = ClusterBed::for_clone(18).await.bare();
         let (bed, directory) = (&rig.bed, tempfile::tempdir().unwrap());
         let file = directory.path().join("walbraid.toml");
         initialize(&rig, &file).await;
@@ -161,7 +161,7 @@ mod long {
 
     #[tokio::test]
     async fn a_clone_inherits_nothing_of_an_export_and_a_harmful_publication_is_an_obstacle() {
-        let rig = ClusterBed::for_clone(18).await;
+        let rig = ClusterBed::for_clone(18).await.bare();
         let bed = &rig.bed;
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("walbraid.toml");
@@ -215,7 +215,7 @@ mod long {
 
     #[tokio::test]
     async fn an_idle_publisher_is_no_clone_and_a_crash_hides_no_write() {
-        let rig = ClusterBed::for_clone(18).await;
+        let rig = ClusterBed::for_clone(18).await.bare();
         let bed = &rig.bed;
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("walbraid.toml");

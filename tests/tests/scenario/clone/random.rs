@@ -272,7 +272,7 @@ mod long {
     }
 
     async fn play_round(round: CloneRound) -> &'static str {
-        let cluster = ClusterBed::for_clone(MAJOR).await;
+        let cluster = ClusterBed::for_clone(MAJOR).await.bare();
         let (bed, mut random) = (&cluster.bed, StdRng::seed_from_u64(round.seed));
         let publisher = bed.publisher().await;
         publisher.run(SCHEMA).await;

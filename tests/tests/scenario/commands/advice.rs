@@ -38,7 +38,7 @@ async fn teardown_at_terminal(config: &Path, flags: &[&str], answer: &str) -> (i
 
 #[tokio::test]
 async fn teardown_asks_only_while_transactions_are_unapplied() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     let config = pipeline.config.clone();
@@ -74,7 +74,7 @@ async fn teardown_asks_only_while_transactions_are_unapplied() {
 #[tokio::test]
 async fn teardown_discards_a_backlog_only_when_confirmed() {
     for (flags, answer) in [(&[][..], "y\n"), (&["--yes"], "n\n")] {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let pipeline = bed.set_up(&bed.config()).await;
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
@@ -89,7 +89,7 @@ async fn teardown_discards_a_backlog_only_when_confirmed() {
 
 #[tokio::test]
 async fn a_way_back_needs_no_confirmation_while_its_publisher_has_the_clients() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -121,7 +121,7 @@ async fn a_way_back_needs_no_confirmation_while_its_publisher_has_the_clients() 
 
 #[tokio::test]
 async fn a_slot_in_use_is_never_advised_to_be_dropped() {
-    let (bed, other) = (Bed::new().await, Bed::new().await);
+    let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;

@@ -6,7 +6,7 @@ use walbraid_tests::topic::Topic;
 
 #[tokio::test]
 async fn control_characters_in_a_name_reach_no_output() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let create = "CREATE TABLE \"a\x1b[2J\u{9b}\r\nforged\" (id int)";
     bed.publisher().await.run(create).await;
     let mut pipeline = bed.set_up(&bed.config()).await;
@@ -44,7 +44,7 @@ async fn an_endless_configuration_file_is_refused() {
 
 #[tokio::test]
 async fn a_compacted_side_topic_is_refused_and_a_broker_gives_its_reason() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("kafka", "replication_factor", 9);

@@ -17,7 +17,7 @@ fn create_tables(count: usize) -> String {
 
 #[tokio::test]
 async fn check_counts_missing_tables_before_setup_and_calls_them_errors_afterwards() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher().await.run(&create_tables(137)).await;
     let pipeline = bed.not_set_up(&bed.config());
     let report = pipeline.run(&["check"]).await.expect(26).stdout;
@@ -55,7 +55,7 @@ async fn check_counts_missing_tables_before_setup_and_calls_them_errors_afterwar
 
 #[tokio::test]
 async fn verify_lists_what_differs_and_counts_the_rest() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(&create_tables(20)).await;
     bed.both(&format!("INSERT INTO {PREFIX}_1 VALUES (1), (2)"))
         .await;
@@ -98,7 +98,7 @@ async fn verify_lists_what_differs_and_counts_the_rest() {
 
 #[tokio::test]
 async fn a_timeout_of_wait_names_the_marked_table() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     let mut pipeline = bed
@@ -136,7 +136,7 @@ async fn a_timeout_of_wait_names_the_marked_table() {
 
 #[tokio::test]
 async fn wait_waits_for_index_builds_and_says_that_one_failed() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let rows = "INSERT INTO t VALUES (1, 0), (2, 0)";
     bed.publisher().await.run(rows).await;

@@ -144,7 +144,7 @@ fn assert_built(home: &TempDir, path: &str, command: &str) {
 
 #[tokio::test]
 async fn scripts_reach_the_servers_of_this_machine_without_the_proxy() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let ask = "import sys, urllib.request; from stack import registry
 urllib.request.urlopen(sys.argv[1] + '/subjects')";
     let variables = ["no_proxy", "NO_PROXY"].map(|name| (name, OsStr::new("")));

@@ -22,7 +22,7 @@ async fn status(config: &Path, code: i32) -> Value {
 
 #[tokio::test]
 async fn each_host_needs_only_its_own_database() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let (source, target) = (without(&bed, "subscriber"), without(&bed, "publisher"));
     let check_both = async || {
@@ -80,7 +80,7 @@ async fn each_host_needs_only_its_own_database() {
 
 #[tokio::test]
 async fn status_shows_the_other_servers_if_one_never_responds() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     bed.set_up(&bed.config()).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();

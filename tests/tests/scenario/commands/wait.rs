@@ -8,7 +8,7 @@ mod long {
     async fn a_table_that_is_created_filled_and_published_at_once_is_awaited() {
         const LATE: &str = "CREATE TABLE late (id int PRIMARY KEY)";
         for mode in ["off", "replicate"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
             bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
             let publish = format!(

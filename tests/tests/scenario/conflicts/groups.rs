@@ -252,7 +252,7 @@ mod long {
     /// A replication origin lets the publisher commit with any time.
     #[tokio::test]
     async fn a_net_change_competes_with_its_own_time_and_a_group_waits_for_the_clock() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = stopped_stream(&bed).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let origin = |call: &str| format!("SELECT pg_replication_origin_{call}('{}');", bed.name);
@@ -307,7 +307,7 @@ mod long {
     /// worker that has waited for `deadlock_timeout` would leave the application as the victim.
     #[tokio::test]
     async fn a_group_does_not_make_the_application_a_deadlock_victim() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = stopped_stream(&bed).await;
         let (application, observer) = (bed.subscriber().await, bed.subscriber().await);
         let change = "UPDATE t SET v = n WHERE id = CASE n WHEN 301 THEN 2 ELSE 1 END";
@@ -341,7 +341,7 @@ mod long {
 
     #[tokio::test]
     async fn a_group_barely_waits_and_yields_to_a_session_that_waits_for_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = stopped_stream(&bed).await;
         let (group, application) = (bed.subscriber().await, bed.subscriber().await);
         let (begin, review) = (

@@ -22,7 +22,9 @@ impl JoiningNode {
         let pairs = (0..number).flat_map(|other| [(other, number), (number, other)]);
         let streams: Vec<_> = pairs.zip(first..).collect();
         let stack = &mesh.beds[0].stack;
-        let beds = streams.iter().map(|_| Bed::on(stack.between(stack, stack)));
+        let beds = streams
+            .iter()
+            .map(async |_| Bed::on(stack.between(stack, stack)).await.bare());
         let beds = join_all(beds).await;
         let sql = format!("{schema}; CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
         beds[0].subscriber().await.run(&sql).await;

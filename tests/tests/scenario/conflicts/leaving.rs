@@ -65,7 +65,7 @@ mod long {
 
     #[tokio::test]
     async fn wait_says_at_once_that_it_cannot_wake_the_producer() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let mut config = bed.config();
         config.text("publisher", "origin", "none");

@@ -58,8 +58,8 @@ async fn native_conflicts(native: &Session) -> String {
 
 async fn compare_with_native(version: u32) {
     let stack = Stack::own(version, version).await;
-    let other = Bed::on(stack.between(&stack, &stack)).await;
-    let bed = Bed::on(stack.between(&stack, &stack)).await;
+    let other = Bed::on(stack.between(&stack, &stack)).await.bare();
+    let bed = Bed::on(stack.between(&stack, &stack)).await.bare();
     let (publisher, ours) = (bed.publisher().await, bed.subscriber().await);
     let native = other.subscriber().await;
     for session in [&publisher, &ours, &native] {
@@ -144,7 +144,7 @@ async fn types_match_a_native_subscription() {
 
 #[tokio::test]
 async fn large_prepared_and_unmappable_transactions_are_resolved_or_skipped() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE u (LIKE t INCLUDING ALL)")
         .await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -221,7 +221,7 @@ async fn large_prepared_and_unmappable_transactions_are_resolved_or_skipped() {
 
 #[tokio::test]
 async fn what_cannot_converge_fails_check_and_stops_the_stream() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id serial PRIMARY KEY, v int UNIQUE);
          CREATE TABLE keyless AS SELECT 1 AS v; ALTER TABLE keyless REPLICA IDENTITY FULL;
@@ -324,7 +324,7 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
 
 #[tokio::test]
 async fn a_change_that_would_lose_to_a_concurrent_repack_names_that_command() {
-    let bed = Bed::on(Stack::own(19, 19).await).await;
+    let bed = Bed::on(Stack::own(19, 19).await).await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
         .await;
     let mut config = bed.config();
@@ -343,7 +343,7 @@ async fn a_change_that_would_lose_to_a_concurrent_repack_names_that_command() {
 /// The local INSERT has committed, but stays invisible while it waits for a synchronous standby.
 #[tokio::test]
 async fn a_delete_waits_for_an_older_invisible_insert() {
-    let bed = Bed::on(Stack::own(14, 14).await).await;
+    let bed = Bed::on(Stack::own(14, 14).await).await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher.run("INSERT INTO t VALUES (1)").await;
@@ -383,7 +383,7 @@ async fn check_and_setup_require_commit_timestamps() {
     stack
         .configure_publisher(&[("track_commit_timestamp", "off")])
         .await;
-    let bed = Bed::on(stack).await;
+    let bed = Bed::on(stack).await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     bed.subscriber()
         .await
@@ -409,7 +409,7 @@ async fn check_and_setup_require_commit_timestamps() {
 
 #[tokio::test]
 async fn a_stopped_lane_resumes_after_skip() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     subscriber.run("INSERT INTO t VALUES (3)").await;
@@ -449,7 +449,7 @@ async fn a_stopped_lane_resumes_after_skip() {
 /// The copy commits after the update that follows its snapshot, and must not win against it.
 #[tokio::test]
 async fn copied_rows_lose_and_any_role_leaves_tombstones() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY, v int) PARTITION BY LIST (id);
          CREATE TABLE leaf PARTITION OF t DEFAULT; GRANT ALL ON t TO PUBLIC",

@@ -19,7 +19,7 @@ fn expect_warnings(pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn a_known_difference_is_marked_until_verify_finds_the_table_equal() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let tables = ["single", "many", "keyless", "guarded", "deleted", "skipped"];
     for table in tables {
         bed.both(&format!("CREATE TABLE {table} (id int PRIMARY KEY, v int)"))

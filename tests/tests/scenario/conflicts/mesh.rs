@@ -42,7 +42,8 @@ impl Mesh {
         let turn = NODES.acquire_many(nodes as u32).await.unwrap();
         let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
         let pairs: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
-        let beds = join_all(pairs.iter().map(|_| Bed::on(stack.between(&stack, &stack)))).await;
+        let open_bed = async |_| Bed::on(stack.between(&stack, &stack)).await.bare();
+        let beds = join_all(pairs.iter().map(open_bed)).await;
         let mut urls = vec![beds[0].publisher_url.clone()];
         beds[0].publisher().await.run(schema).await;
         for bed in &beds[..nodes - 1] {

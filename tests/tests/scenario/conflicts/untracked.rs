@@ -139,7 +139,7 @@ mod long {
 
     #[tokio::test]
     async fn setup_and_check_know_a_table_of_which_the_consumer_has_not_heard() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut config = bed.config();
         config.set("conflicts", "track_deletes", true);
         let pipeline = bed.set_up(&config).await;
@@ -175,7 +175,9 @@ mod long {
 
     #[tokio::test]
     async fn the_administrator_of_a_managed_server_gets_the_event_trigger() {
-        let bed = Bed::on(Stack::own(MANAGED_VERSION, MANAGED_VERSION).await).await;
+        let bed = Bed::on(Stack::own(MANAGED_VERSION, MANAGED_VERSION).await)
+            .await
+            .bare();
         let _library = Provider::CloudSql.imitate(&bed.subscriber_url).await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let node = bed.subscriber().await;
@@ -197,7 +199,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_of_another_owner_fails_check_and_is_marked() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let (a, b, role) = (bed.publisher().await, bed.subscriber().await, &bed.name);
         let database = b.value("SELECT current_database()").await;

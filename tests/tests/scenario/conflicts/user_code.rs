@@ -27,7 +27,7 @@ const TYPES: &str = "
 
 #[tokio::test]
 async fn casts_and_rules_of_the_user_change_no_value() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TYPES).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let mut config = bed.config();
@@ -65,7 +65,7 @@ async fn owner_warnings(pipeline: &Pipeline) -> Vec<String> {
 
 #[tokio::test]
 async fn check_names_each_owner_that_could_gain_privileges() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE DOMAIN small AS int; CREATE TYPE pair AS (a small[], b int);
          CREATE FUNCTION fill() RETURNS int LANGUAGE sql RETURN 1;

@@ -24,7 +24,7 @@ mod long {
 
     #[tokio::test]
     async fn the_locale_is_named_roles_are_not_widened_and_parents_are_analyzed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let name = |sql: &str| sql.replace('@', &bed.name);
         let server = Session::open(&bed.stack.addresses.subscriber_url).await;
         server.run(&name("DROP DATABASE @ (FORCE)")).await;

@@ -47,7 +47,7 @@ mod long {
 
     #[tokio::test]
     async fn only_the_moving_tenant_must_stop_writing() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, other) = (bed.publisher().await, bed.publisher().await);
         bed.both(
             "CREATE TABLE orders (tenant int, id serial, PRIMARY KEY (tenant, id));
@@ -118,7 +118,7 @@ mod long {
 
     #[tokio::test]
     async fn a_requested_heartbeat_does_not_wait_for_the_interval() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut config = with_lanes(bed.config(), "dependency");
         config
             .set("producer", "heartbeat_interval_ms", 3_600_000)

@@ -16,7 +16,7 @@ async fn cut_over(pipeline: &Pipeline, options: &[&str], code: i32) -> String {
 
 #[tokio::test]
 async fn wrong_rows_are_refused_also_after_a_rehearsal_unless_the_comparison_is_declined() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(ACCOUNTS).await;
     let mut pipeline = bed.pipeline().await;
     cut_over(&pipeline, &["--check"], 0).await;
@@ -45,7 +45,7 @@ async fn wrong_rows_are_refused_also_after_a_rehearsal_unless_the_comparison_is_
 
 #[tokio::test]
 async fn a_comparison_of_nothing_is_not_equal() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(ACCOUNTS).await;
     let archive = format!("ALTER PUBLICATION {PUBLICATION} SET (publish = 'insert, update')");
     bed.publisher().await.run(&archive).await;
@@ -92,7 +92,7 @@ mod long {
 
     #[tokio::test]
     async fn a_recent_result_counts_for_a_slow_table_until_the_subscriber_is_written_to() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(ACCOUNTS).await;
         create_slow_table(&bed).await;
         let mut pipeline = bed.pipeline().await;
@@ -116,7 +116,7 @@ mod long {
 
     #[tokio::test]
     async fn a_recent_result_does_not_hide_a_loss_that_the_polls_missed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_slow_table(&bed).await;
         let mut pipeline = bed.pipeline().await;
         cut_over(&pipeline, &["--check"], 0).await;

@@ -75,7 +75,7 @@ mod long {
 
     #[tokio::test]
     async fn a_lost_session_goes_back_before_the_decision_and_forward_after_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut switch = RecordedSwitch::start(&bed).await;
         let subscriber = bed.subscriber().await;
 
@@ -126,7 +126,7 @@ mod long {
 
     #[tokio::test]
     async fn unreplicated_data_ends_the_pause_and_late_writes_mark_the_reverse_stream() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE UNLOGGED TABLE basket (id int PRIMARY KEY);
              CREATE TABLE u (id int PRIMARY KEY); CREATE TABLE untouched (id int PRIMARY KEY)",
@@ -189,7 +189,7 @@ mod long {
 
     #[tokio::test]
     async fn a_promotion_moves_the_clients_only_when_it_is_safe() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut switch = RecordedSwitch::start(&bed).await;
         switch.pipeline.terminate().await;
         let promote = async |options: &[&str]| {

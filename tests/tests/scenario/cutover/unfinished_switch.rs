@@ -11,7 +11,7 @@ mod long {
 
     #[tokio::test]
     async fn commands_name_the_remedy_and_run_keeps_its_producer_until_the_switch_ends() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = replicating(&bed);
         config

@@ -50,7 +50,7 @@ async fn list_rows(session: &Session, role: &str) -> String {
 
 #[tokio::test]
 async fn a_migration_with_access_rules_and_comments_leaves_nothing_to_do() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let [a, b, c] = create_roles(&bed, ["a", "b", "c"]).await;
     let mut config = granting(&bed);
     config.set("ddl", "trusted_roles", format!("[\"{b}\"]"));
@@ -93,7 +93,7 @@ mod long {
 
     #[tokio::test]
     async fn by_default_revocations_apply_and_grants_are_reported() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let [reader] = create_roles(&bed, ["reader"]).await;
         let (own, absent) = (format!("{reader}_own"), format!("{reader}_absent"));
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -133,7 +133,7 @@ mod long {
 
     #[tokio::test]
     async fn the_owners_default_privileges_let_only_the_subscribers_roles_read_a_new_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let [owner, reader] = create_roles(&bed, ["owner", "reader"]).await;
         let analyst = format!("{}_analyst", bed.name);
         bed.both(&format!("GRANT CREATE ON SCHEMA public TO {owner}"))
@@ -164,7 +164,7 @@ mod long {
 
     #[tokio::test]
     async fn a_revocation_applies_with_and_without_the_servers_statistics() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let [reader] = create_roles(&bed, ["reader"]).await;
         let mut pipeline = bed.pipeline_with(&granting(&bed)).await;
         let subscriber = bed.subscriber().await;
@@ -188,7 +188,7 @@ mod long {
 
     #[tokio::test]
     async fn a_revocation_also_applies_to_the_former_names_of_its_role() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let [early, late, mirrored] = create_roles(&bed, ["early", "late", "mirrored"]).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(&format!(
@@ -219,7 +219,7 @@ mod long {
 
     #[tokio::test]
     async fn a_policy_that_cannot_be_created_closes_its_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let [reader, owner] = create_roles(&bed, ["reader", "owner"]).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let tables = ["absent", "untrusted", "listed", "reading", "open"];
@@ -275,7 +275,7 @@ mod long {
 
     #[tokio::test]
     async fn a_definition_that_is_only_reported_closes_what_uses_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let [reader, owner] = create_roles(&bed, ["reader", "owner"]).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let replace = "CREATE OR REPLACE FUNCTION allows(int) RETURNS bool LANGUAGE sql AS";
@@ -319,7 +319,7 @@ mod long {
 
     #[tokio::test]
     async fn a_restriction_that_an_ordinary_apply_role_cannot_follow_stops_the_stream() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let role = &bed.name;
         bed.both(

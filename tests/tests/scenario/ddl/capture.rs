@@ -43,7 +43,7 @@ async fn make_read_only(bed: &Bed) {
 
 #[tokio::test]
 async fn the_capture_of_0_2_0_is_reported_and_replaced_without_losing_its_backlog() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (mut pipeline, publisher) = (set_up_as_0_2_0(&bed).await, bed.publisher().await);
     pipeline.start_producer();
     pipeline
@@ -86,7 +86,7 @@ async fn the_capture_of_0_2_0_is_reported_and_replaced_without_losing_its_backlo
 
 #[tokio::test]
 async fn a_read_only_publisher_is_drained() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut pipeline = bed.set_up(&replicating(&bed)).await;
     // A crash empties the shadow, and the producer would rebuild it.
@@ -104,7 +104,7 @@ async fn a_read_only_publisher_is_drained() {
 
 #[tokio::test]
 async fn a_broken_capture_fails_no_command_and_the_loss_is_marked() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     pipeline
@@ -139,7 +139,7 @@ async fn a_broken_capture_fails_no_command_and_the_loss_is_marked() {
 
 #[tokio::test]
 async fn the_capture_fails_no_transaction_through_its_own_locks_or_reads() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     bed.set_up(&replicating(&bed)).await;
     let (first, second) = (bed.publisher().await, bed.publisher().await);
@@ -167,7 +167,7 @@ mod long {
 
     #[tokio::test]
     async fn a_read_only_publisher_with_the_capture_of_0_2_0_is_drained() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = set_up_as_0_2_0(&bed).await;
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
         make_read_only(&bed).await;

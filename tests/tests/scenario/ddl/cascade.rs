@@ -56,8 +56,8 @@ mod long {
 
     #[tokio::test]
     async fn a_cascade_gets_each_outbox_row_and_the_owners_migrations() {
-        let bed = Bed::new().await;
-        let mut next = Bed::new().await;
+        let bed = Bed::new().await.bare();
+        let mut next = Bed::new().await.bare();
         next.publisher_url.clone_from(&bed.subscriber_url);
         let name = &bed.name;
         let owner = format!("{name}_owner");

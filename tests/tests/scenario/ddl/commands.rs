@@ -30,7 +30,7 @@ async fn run_json(pipeline: &Pipeline, arguments: &[&str], code: i32) -> Value {
 
 #[tokio::test]
 async fn an_ordinary_role_gets_the_sql_that_installs_and_removes_the_capture() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, role) = (bed.publisher().await, &bed.name);
     bed.both(TABLE).await;
     let create = format!(
@@ -101,7 +101,7 @@ mod long {
 
     #[tokio::test]
     async fn an_existing_stream_gets_the_capture_and_the_last_one_removes_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         bed.both(TABLE).await;
         bed.set_up(&bed.config()).await;
@@ -192,7 +192,7 @@ mod long {
 
     #[tokio::test]
     async fn a_report_stays_until_a_comparison_or_the_user_settles_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = start(&bed).await;
         let grant = "GRANT SELECT ON t TO PUBLIC";
         bed.publisher().await.run(grant).await;
@@ -234,7 +234,7 @@ mod long {
 
     #[tokio::test]
     async fn a_long_index_build_is_shown_and_waited_for() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(
             "CREATE FUNCTION gate(int) RETURNS int IMMUTABLE LANGUAGE plpgsql
@@ -278,7 +278,7 @@ mod long {
 
     #[tokio::test]
     async fn tail_shows_schema_changes_and_cutover_counts_them_as_writes() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (mut pipeline, publisher) = (start(&bed).await, bed.publisher().await);
         let migration = "BEGIN; INSERT INTO t (name) VALUES ('a'); ALTER TABLE t ADD added int;
             ALTER TABLE t RENAME name TO title; CREATE TABLE u (id int PRIMARY KEY); COMMIT";
@@ -318,7 +318,9 @@ mod long {
     #[tokio::test]
     async fn check_finds_missed_changes_and_missing_privileges() {
         // The role that can read the capture's key would make other tests' setups fail.
-        let bed = Bed::on(walbraid_tests::stack::Stack::own(18, 18).await).await;
+        let bed = Bed::on(walbraid_tests::stack::Stack::own(18, 18).await)
+            .await
+            .bare();
         let (mut pipeline, publisher) = (start(&bed).await, bed.publisher().await);
         let role = &bed.name;
         let checked = pipeline.run(&["check"]).await.expect(0).stdout;

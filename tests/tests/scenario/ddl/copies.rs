@@ -50,7 +50,7 @@ mod long {
 
     #[tokio::test]
     async fn a_change_of_a_table_does_not_run_the_deferred_statements_of_others() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         // The check must follow the load, and its statement contains the other table's name.
         let schema = "CREATE TABLE note (id int PRIMARY KEY);
@@ -100,7 +100,7 @@ mod long {
 
     #[tokio::test]
     async fn a_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let blocker = bed.subscriber().await;
         let mut pipeline = hold_schema_change(&bed, &blocker).await;
         pipeline.start_producer();
@@ -138,7 +138,7 @@ mod long {
 
     #[tokio::test]
     async fn a_withdrawn_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let blocker = bed.subscriber().await;
         let mut pipeline = hold_schema_change(&bed, &blocker).await;
         // The loader's first step waits for this lock when it reads the table's definition.
@@ -228,7 +228,7 @@ mod long {
 
     #[tokio::test]
     async fn parked_changes_do_not_reach_a_table_that_takes_over_their_tables_name() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let subscriber = bed.subscriber().await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -272,7 +272,7 @@ mod long {
     async fn a_statement_that_a_schema_change_has_run_is_not_repeated() {
         let create = "CREATE INDEX made ON public.side (id)";
         for (command, has_index) in [("DROP INDEX made", false), ("SELECT", true)] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
             let mut pipeline = bed.set_up(&replicating(&bed)).await;
             let subscriber = bed.subscriber().await;

@@ -30,7 +30,7 @@ struct IndexedStream {
 
 impl IndexedStream {
     async fn start() -> Self {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let config = replicating(&bed);
         Self::start_with(bed, &config).await
@@ -178,7 +178,7 @@ mod long {
 
     #[tokio::test]
     async fn renames_during_a_build_reach_an_ordinary_role_and_a_failure_is_reported() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (subscriber, role) = (bed.subscriber().await, &bed.name);
         let grants = format!(
             "CREATE ROLE {role} LOGIN PASSWORD 'secret'; GRANT CREATE ON DATABASE {role} TO {role};
@@ -297,7 +297,7 @@ mod long {
 
     #[tokio::test]
     async fn a_unique_build_outlasts_a_rebalance_while_lanes_hand_values_on() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let mut config = with_lanes(replicating(&bed), "dependency");
         config.set("consumer", "workers", 2);

@@ -26,7 +26,7 @@ mod long {
 
     #[tokio::test]
     async fn a_schema_returns_only_to_the_stream_and_unless_it_was_removed() {
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         let _pipeline = bed.set_up(&publish_schemas(&bed, "full").await).await;
         let before = "CREATE PUBLICATION unrelated FOR TABLES IN SCHEMA app; DROP SCHEMA app";
         bed.publisher().await.run(before).await;
@@ -96,7 +96,7 @@ mod long {
     async fn a_schema_that_cannot_return_is_reported() {
         // The capture's record shows the intent in one case, and the request of init in the other.
         for (mode, requested) in [("replicate", "public"), ("off", "app")] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let mut config = publish_schemas(&bed, "refuse").await;
             config.text("ddl", "mode", mode);
             let pipeline = bed.set_up(&config).await;

@@ -26,7 +26,7 @@ mod long {
 
     #[tokio::test]
     async fn a_new_partition_leaves_its_siblings_mapped_and_a_truncate_still_finds_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let partition = |n: u32| format!("CREATE TABLE e{n} PARTITION OF e FOR VALUES IN ({n});");
         let partitions = String::from_iter((1..=PARTITIONS).map(partition));
         bed.both(&format!(

@@ -31,7 +31,7 @@ mod long {
 
     #[tokio::test]
     async fn a_function_that_only_a_text_calls_is_replicated_and_compared() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let publisher = bed.publisher().await;
         let subscriber = bed.subscriber().await;

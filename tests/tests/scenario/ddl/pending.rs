@@ -11,7 +11,7 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_in_the_backlog_is_pending_and_hides_no_lasting_obstacle() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut config = replicating(&bed);

@@ -16,7 +16,7 @@ mod long {
 
     #[tokio::test]
     async fn only_published_tables_and_columns_arrive_with_what_they_need() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE listed (id int PRIMARY KEY)")
             .await;
         publish(&bed, "FOR TABLE t, listed (id)").await;
@@ -64,7 +64,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_that_joins_gets_the_sequences_that_it_owns() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         publish(&bed, "FOR TABLE t").await;
         let mut config = replicating(&bed);
@@ -88,7 +88,7 @@ mod long {
 
     #[tokio::test]
     async fn tables_leave_and_enter_an_except_clause_with_their_sequences() {
-        let bed = Bed::on(Stack::own(19, 19).await).await;
+        let bed = Bed::on(Stack::own(19, 19).await).await.bare();
         let publisher = bed.publisher().await;
         let schema = "CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t DEFAULT VALUES;
             CREATE TABLE own (id serial PRIMARY KEY); INSERT INTO own DEFAULT VALUES;
@@ -121,7 +121,7 @@ mod long {
 
     #[tokio::test]
     async fn without_replicated_ddl_only_the_tables_that_lack_rows_are_marked_on_postgresql_19() {
-        let bed = Bed::on(Stack::own(19, 19).await).await;
+        let bed = Bed::on(Stack::own(19, 19).await).await.bare();
         let publisher = bed.publisher().await;
         for name in ["repacked", "unlogged", "excepted", "both_ways"] {
             bed.both(&format!("CREATE TABLE {name} (id int PRIMARY KEY)"))
@@ -157,7 +157,7 @@ mod long {
 
     #[tokio::test]
     async fn an_excluded_table_is_left_alone() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut config = replicating(&bed);
         config.set("consumer", "exclude_tables", "[\"public.audit\"]");
         let mut pipeline = bed.pipeline_with(&config).await;
@@ -178,7 +178,7 @@ mod long {
 
     #[tokio::test]
     async fn partitions_of_a_published_root_are_copied_only_where_the_subscriber_has_none() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let root = |name| format!("CREATE TABLE {name} (id int PRIMARY KEY)");
         bed.both(&format!("{} PARTITION BY RANGE (id)", root("same")))
@@ -222,7 +222,7 @@ mod long {
 
     #[tokio::test]
     async fn a_copied_table_that_leaves_its_schema_and_returns_is_moved_back_and_copied() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE SCHEMA stage; CREATE TABLE t (id serial PRIMARY KEY)")
             .await;
@@ -255,7 +255,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_that_moves_into_a_published_schema_is_created_and_copied() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         publish(&bed, "FOR TABLES IN SCHEMA public").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let script = "CREATE SCHEMA stage; CREATE TABLE stage.t (id serial PRIMARY KEY)

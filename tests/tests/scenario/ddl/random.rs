@@ -115,20 +115,20 @@ pub(crate) mod long {
 
     #[tokio::test]
     async fn random_ddl_on_one_lane() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         check(&bed, &replicating(&bed), 1).await;
     }
 
     #[tokio::test]
     async fn random_ddl_on_lanes_in_dependency_order() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         check(&bed, &with_lanes(replicating(&bed), "dependency"), 2).await;
     }
 
     #[tokio::test]
     async fn random_ddl_from_the_oldest_version() {
         for subscriber in soak::versions(&[19], &[14]) {
-            let bed = Bed::on(Stack::own(14, subscriber).await).await;
+            let bed = Bed::on(Stack::own(14, subscriber).await).await.bare();
             check(&bed, &replicating(&bed), subscriber.into()).await;
         }
     }

@@ -68,7 +68,7 @@ async fn start(bed: &Bed, cancel_after_ms: u32) -> Pipeline {
 
 #[tokio::test]
 async fn what_readers_add_survives_migrations_and_repairs() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = start(&bed, 0).await;
     let subscriber = bed.subscriber().await;
     subscriber
@@ -151,7 +151,7 @@ const CODE_OF_ANALYST: &str = r#"
 
 #[tokio::test]
 async fn a_migration_runs_no_code_of_an_analyst_as_the_apply_role() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = start(&bed, 0).await;
     let subscriber = bed.subscriber().await;
     subscriber
@@ -175,7 +175,7 @@ async fn a_migration_runs_no_code_of_an_analyst_as_the_apply_role() {
 
 #[tokio::test]
 async fn a_refreshed_view_leaves_the_rows_that_it_has_lost() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = start(&bed, 0).await;
     let subscriber = bed.subscriber().await;
     let snapshot = "CREATE MATERIALIZED VIEW closing AS SELECT id, total FROM orders";
@@ -207,7 +207,7 @@ async fn block_migration(bed: &Bed, pipeline: &mut Pipeline) -> Session {
 
 #[tokio::test]
 async fn a_blocked_stream_names_the_reader_across_its_attempts() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = start(&bed, 0).await;
     let reader = block_migration(&bed, &mut pipeline).await;
     let pid = reader.value("SELECT pg_backend_pid()").await;
@@ -236,7 +236,7 @@ async fn a_blocked_stream_names_the_reader_across_its_attempts() {
 
 #[tokio::test]
 async fn a_reader_is_cancelled_after_the_configured_delay() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = start(&bed, 1000).await;
     let reader = block_migration(&bed, &mut pipeline).await;
     assert_same(&bed, &pipeline).await;
@@ -248,7 +248,7 @@ async fn a_reader_is_cancelled_after_the_configured_delay() {
 
 #[tokio::test]
 async fn a_table_that_is_no_longer_excluded_is_copied() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = start(&bed, 0).await;
     let mut config = replicating(&bed);
     config.set("consumer", "exclude_tables", r#"["orders"]"#);

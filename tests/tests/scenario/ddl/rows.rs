@@ -33,7 +33,7 @@ mod long {
         local: &str,
         configure: impl Fn(&mut Config) -> &mut Config,
     ) -> (Bed, Pipeline) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(schema).await;
         let (subscriber, mut config) = (bed.subscriber().await, replicating(&bed));
         let tables = "SELECT string_agg(tablename, ',') FROM pg_tables WHERE schemaname = 'public'";

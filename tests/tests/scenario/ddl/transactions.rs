@@ -18,7 +18,7 @@ mod long {
 
     #[tokio::test]
     async fn a_streamed_transaction_keeps_only_the_ddl_that_was_not_rolled_back() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         bed.both("CREATE TABLE flushed (id int PRIMARY KEY)").await;
         let publisher = bed.publisher().await;
@@ -69,7 +69,7 @@ mod long {
     #[tokio::test]
     async fn a_prepared_schema_change_takes_effect_at_its_commit() {
         for order in [None, Some("dependency")] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both(TABLE).await;
             let mut config = replicating(&bed);
             config.set("publisher", "two_phase", true);
@@ -105,7 +105,7 @@ mod long {
 
     #[tokio::test]
     async fn a_change_larger_than_a_record_arrives() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let body = "x".repeat(3 << 20);
@@ -119,7 +119,7 @@ mod long {
     #[tokio::test]
     async fn with_the_mode_off_a_stream_carries_rows_only() {
         for section in ["produce", "consume"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both(TABLE).await;
             let mut pipeline = bed.set_up(&replicating(&bed)).await;
             let off = [section, "--set", "ddl.mode=off"];

@@ -21,7 +21,7 @@ mod long {
 
     #[tokio::test]
     async fn code_of_an_untrusted_owner_is_reported_or_stops_the_stream() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let script = format!(
@@ -57,7 +57,7 @@ mod long {
 
     #[tokio::test]
     async fn the_owner_of_a_copied_table_also_owns_its_new_tables_but_no_code() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let schema = "CREATE SCHEMA own; CREATE TABLE own.first (id int PRIMARY KEY)";
         session.run(schema).await;
@@ -84,7 +84,7 @@ mod long {
 
     #[tokio::test]
     async fn the_stop_at_an_untrusted_default_shows_its_definition() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let script = format!(
@@ -110,7 +110,7 @@ mod long {
 
     #[tokio::test]
     async fn a_trusted_owner_keeps_its_code_and_its_objects() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let mut config = replicating(&bed);
         config.set("ddl", "trusted_roles", format!("[\"{}\"]", bed.name));
@@ -127,7 +127,7 @@ mod long {
 
     #[tokio::test]
     async fn the_subscribers_own_objects_are_not_adopted_dropped_or_referenced() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         session.run("CREATE SCHEMA own").await;
@@ -157,7 +157,7 @@ mod long {
 
     #[tokio::test]
     async fn the_checksum_of_a_rewrite_runs_no_function_of_the_owner() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let script = "CREATE SCHEMA own; CREATE TABLE own.t (id int PRIMARY KEY, a int)
@@ -175,7 +175,7 @@ mod long {
 
     #[tokio::test]
     async fn a_forged_message_runs_nothing() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let session = application(&bed).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -214,7 +214,7 @@ mod long {
 
     #[tokio::test]
     async fn a_schema_change_among_skipped_messages_is_reported_and_the_tables_are_copied() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let publisher = bed.publisher().await;

@@ -20,7 +20,7 @@ mod long {
 
     #[tokio::test]
     async fn a_sink_ends_equal_after_a_lost_slot_a_truncate_and_a_dropped_partition() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let topics = EventTopics::new(&bed, &bed.name);
         let publisher = bed.publisher().await;
         bed.both(TABLES).await;

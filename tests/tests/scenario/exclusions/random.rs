@@ -83,7 +83,7 @@ mod long {
 
     #[tokio::test]
     async fn a_replica_gets_the_rest_and_no_topic_has_an_excluded_value() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_tables(&bed).await;
         let mut config = configure_replica(&bed);
         let pipeline = bed.set_up(config.set("publisher", "two_phase", true)).await;
@@ -109,7 +109,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_gets_the_rest_and_no_topic_has_a_filtered_value() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare_stream();
         create_tables(&bed).await;
         let publisher = bed.publisher().await;
         let masked = "CREATE TABLE people (email text PRIMARY KEY, name text, pin int);
@@ -119,7 +119,6 @@ mod long {
         publisher.run(masked).await;
         let mut config = alone(&bed);
         config
-            .keep_export_defaults()
             .remove_section("registry")
             .set("publisher", "two_phase", true)
             .text("publisher", "streaming", "auto")

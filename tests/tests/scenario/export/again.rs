@@ -45,7 +45,7 @@ async fn await_other_events(bed: &Bed, count: usize) {
 
 #[tokio::test]
 async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let mut config = alone(&bed);
     config
@@ -120,7 +120,7 @@ async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_noth
 
 #[tokio::test]
 async fn commands_end_while_the_export_commits_without_a_pause() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
     let writing = async {
@@ -152,7 +152,7 @@ async fn commands_end_while_the_export_commits_without_a_pause() {
 
 #[tokio::test]
 async fn a_held_change_is_lag_and_a_later_request_waits_unheld() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
     // PostgreSQL can refuse one of two snapshots that it builds at once. That copy is retried.
@@ -190,7 +190,7 @@ mod long {
 
     #[tokio::test]
     async fn a_cause_during_a_repair_needs_another_one() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
         let blocker = begin_blocked_copy(&bed, &pipeline).await;
         let changes = "INSERT INTO t VALUES (2, 'b'); TRUNCATE t; INSERT INTO other VALUES (2)";
@@ -212,7 +212,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_that_cannot_be_copied_is_reported_and_holds_up_no_other() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, role) = (bed.publisher().await, &bed.name);
         let create = format!("CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'secret'");
         publisher

@@ -59,7 +59,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_finishes_under_a_quota_and_names_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let kafka = SecuredKafka::start(1).await;
         bed.publisher().await.run(TABLE).await;
         insert_random(&bed, 1, 300).await;
@@ -104,7 +104,7 @@ mod long {
 
     #[tokio::test]
     async fn a_quota_only_slows_the_producer_and_its_copies() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let kafka = SecuredKafka::start(1).await;
         bed.both(TABLE).await;
         // The smaller number takes twice the timeout of a request.
@@ -127,7 +127,7 @@ mod long {
     #[tokio::test]
     async fn a_chunk_that_is_committed_in_parts_is_continued_after_a_kill() {
         const ROWS: usize = 100_000;
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let rows = format!("{TABLE}; INSERT INTO t SELECT generate_series(1, {ROWS}), ''");
         bed.publisher().await.run(&rows).await;
         let mut config = alone(&bed);
@@ -166,7 +166,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_stops_after_two_expired_copies_until_it_is_restarted() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.publisher().await.run(TABLE).await;
         insert_random(&bed, 1, 40).await;
         let mut pipeline = bed.set_up(&alone(&bed)).await;
@@ -215,7 +215,7 @@ mod long {
 
     #[tokio::test]
     async fn a_subscribers_copy_stops_after_it_has_expired_twice_until_a_restart() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         insert_random(&bed, 1, 10).await;
         let mut config = bed.config();
@@ -261,7 +261,7 @@ mod long {
     /// Each reader finds 240 MB of chunks and 240 MB of changes, in less than 256 KiB each.
     #[tokio::test]
     async fn topics_with_their_own_zstd_are_read_in_bounded_memory() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         bed.both(TABLE).await;
         publisher

@@ -18,7 +18,7 @@ mod long {
 
     #[tokio::test]
     async fn a_plain_role_catches_up_with_a_copy_lanes_and_ddl() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let publisher = bed.publisher().await;
         publisher.run("INSERT INTO t VALUES (1, 'copied')").await;

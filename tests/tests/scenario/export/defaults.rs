@@ -32,7 +32,7 @@ fn read_defaults(event: &DecodedEvent) -> Vec<Value> {
 }
 
 async fn export_defaults(settings: &[(&str, &str)]) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let topics = EventTopics::new(&bed, &format!("{}.public", bed.name));
     publisher.run(include_str!("../debezium/types.sql")).await;

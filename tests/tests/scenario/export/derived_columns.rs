@@ -25,7 +25,7 @@ mod long {
     ];
 
     async fn check_migrations(ddl_mode: &str) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!(

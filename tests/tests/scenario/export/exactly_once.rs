@@ -25,7 +25,7 @@ mod long {
 
     #[tokio::test]
     async fn the_last_heartbeat_is_committed_although_nothing_follows_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let mut pipeline = bed.set_up(&alone(&bed)).await;
@@ -114,7 +114,7 @@ mod long {
         let seed = std::env::var("WALBRAID_SEED").map_or(29, |seed| seed.parse().unwrap());
         eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!(
@@ -205,7 +205,7 @@ mod long {
     #[tokio::test]
     async fn a_standby_takes_over_from_an_exporter_that_froze_inside_a_transaction() {
         const ROWS: u32 = 60_000;
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (0, 'a')"))
@@ -249,7 +249,7 @@ mod long {
     async fn a_transaction_that_outlasts_the_timeout_and_a_copy_continue_after_a_kill() {
         const ROWS: u32 = 150_000;
         const TIMEOUT_SECONDS: u32 = 20;
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; {}", insert(1, ROWS, "repeat('a', 30)")))

@@ -9,7 +9,7 @@ mod long {
 
     #[tokio::test]
     async fn an_idle_lane_outlives_its_options_and_an_exporter_waits_on_an_expired_topic() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let publisher = bed.publisher().await;
         let mut config = with_subscriber(&bed);
@@ -60,7 +60,7 @@ mod long {
 
     #[tokio::test]
     async fn readers_stop_if_a_lane_that_they_have_never_seen_has_lost_transactions() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let publisher = bed.publisher().await;
         let mut config = with_subscriber(&bed);
@@ -97,7 +97,7 @@ mod long {
 
     #[tokio::test]
     async fn a_running_exporter_stops_if_its_next_records_are_deleted() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let mut config = alone(&bed);

@@ -109,7 +109,7 @@ async fn migrate_and_delete(bed: &Bed) {
 }
 
 async fn check_keys_across_migrations(format: &str) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     create_keyed_tables(&bed).await;
     let mut pipeline = bed.set_up(&configure(&bed, format)).await;
@@ -157,7 +157,7 @@ mod long {
 
     #[tokio::test]
     async fn the_mark_names_the_last_key_of_a_migration() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(
@@ -184,7 +184,7 @@ mod long {
     #[tokio::test]
     async fn keys_of_a_topic_that_is_taken_over_keep_their_bytes_or_mark_the_table() {
         for format in ["avro", "json"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let publisher = bed.publisher().await;
             create_keyed_tables(&bed).await;
             let mut config = configure(&bed, format);
@@ -212,7 +212,7 @@ mod long {
 
     #[tokio::test]
     async fn a_changed_key_or_format_marks_the_table_each_time_and_its_repair_does_not() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         set_level(&bed, "t", "BACKWARD").await;
         let create = "CREATE TABLE t (id int PRIMARY KEY, k int NOT NULL)";
@@ -262,7 +262,7 @@ mod long {
 
     #[tokio::test]
     async fn a_deferrable_or_nullable_index_is_no_key_unless_it_is_named() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let tables = [
             ("deferred", "(a int PRIMARY KEY DEFERRABLE, b int)"),
@@ -313,7 +313,7 @@ mod long {
             "DROP b, DROP e",
         ];
         for is_flattened in [false, true] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let publisher = bed.publisher().await;
             let tables = levels.map(|level| format!("t_{}", level.to_lowercase()));
             for (table, level) in tables.iter().zip(levels) {

@@ -77,7 +77,7 @@ async fn assert_exported_once(bed: &Bed, pipeline: &Pipeline, count: u64) {
 
 #[tokio::test]
 async fn a_late_commit_does_not_end_the_next_transaction() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.publisher()
         .await
         .run(&format!("{TABLE}; {OUTBOX}"))
@@ -197,7 +197,7 @@ mod long {
 
     async fn play(kafka: &SecuredKafka, seed: u64) {
         eprintln!("seed {seed}");
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         bed.topic.kafka = kafka.service.address("plain").to_owned();
         bed.both(&format!("{TABLE}; {OUTBOX}")).await;
         let mut config = with_outbox(with_subscriber(&bed), &bed);
@@ -234,7 +234,7 @@ mod long {
 
     #[tokio::test]
     async fn exporters_outlast_a_broker_that_freezes_for_longer_than_their_sessions() {
-        let bed = Bed::on(Stack::exclusive().await).await;
+        let bed = Bed::on(Stack::exclusive().await).await.bare();
         bed.publisher()
             .await
             .run(&format!("{TABLE}; {OUTBOX}"))
@@ -275,7 +275,7 @@ mod long {
 
     #[tokio::test]
     async fn the_late_requests_of_commands_take_effect_once() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
@@ -300,7 +300,7 @@ mod long {
 
     #[tokio::test]
     async fn wait_ignores_the_previous_exporters_error_during_a_slow_start() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.publisher().await.run(TABLE).await;
         let mut config = alone(&bed);
         let mut pipeline = bed.set_up(config.text("export", "snapshot", "never")).await;

@@ -65,7 +65,7 @@ mod long {
             "broker.session.timeout.ms=4000",
         ];
         let kafka = SecuredKafka::with_properties(1, &quick_return).await;
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         bed.topic.kafka = kafka.service.address("plain").to_owned();
         let tables = TABLES.map(|name| format!("CREATE TABLE {name} (id serial PRIMARY KEY);"));
         bed.publisher().await.run(&(tables.concat() + OUTBOX)).await;

@@ -20,7 +20,7 @@ const PARTITIONED: &str = "CREATE TABLE @ (id int PRIMARY KEY, v int, note text)
 
 /// Exactly the tables that need it are marked, the others add up, and so do all after the repair.
 async fn check_migrations(has_ddl: bool, on_rewrite: &str) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, _topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
     let lines = MIGRATIONS.lines().filter(|line| !line.starts_with("--"));
     let split = |line: &'static str| <[_; 3]>::try_from(Vec::from_iter(line.splitn(3, ' ')));
@@ -105,7 +105,7 @@ async fn with_replicated_ddl_new_rows_repair_every_migration_that_needs_no_delet
 
 #[tokio::test]
 async fn work_tables_and_scratch_tables_get_no_topic_and_stop_nothing() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     publisher
         .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'secret')"))
@@ -158,7 +158,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_that_lags_keeps_a_copy_that_already_has_the_next_change() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, _topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a'), (2, 'b')"))
@@ -208,7 +208,7 @@ mod long {
 
     #[tokio::test]
     async fn a_listed_table_that_is_dropped_before_its_key_is_read_has_its_events() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, _topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
         publisher
             .run(&format!("{TABLE}; ALTER TABLE t REPLICA IDENTITY FULL"))

@@ -141,7 +141,7 @@ mod long {
     #[tokio::test]
     async fn after_mirror_maker_each_event_arrives_once_and_only_a_damaged_topic_is_marked() {
         let target = SecuredKafka::start(1).await;
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         bed.both("CREATE TABLE cut (id int PRIMARY KEY); INSERT INTO cut VALUES (1), (2)")
             .await;
         let mut config = with_outbox(with_subscriber(&bed), &bed);
@@ -191,7 +191,7 @@ mod long {
     async fn a_drained_stream_continues_with_its_slot_on_an_empty_cluster() {
         let target = SecuredKafka::start(1).await;
         let address = target.service.address("plain");
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         let mut config = with_outbox(with_subscriber(&bed), &bed);
         config
             .set("kafka", "partitions", 2)
@@ -218,7 +218,7 @@ mod long {
     #[tokio::test]
     async fn an_export_without_a_subscriber_moves_and_is_torn_down() {
         let target = SecuredKafka::start(1).await;
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         let mut config = with_outbox(alone(&bed), &bed);
         let mut pipeline = run_and_drain(&bed, &config, false).await;
         let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
@@ -243,7 +243,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_without_its_state_marks_the_outbox_that_it_repeats() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let config = with_outbox(alone(&bed), &bed);
         let mut pipeline = run_and_drain(&bed, &config, false).await;
         let state = format!("{}.export.{}", bed.topic.name, bed.name);
@@ -276,7 +276,7 @@ mod long {
     async fn a_mirrored_aborted_event_is_found_before_the_last_hundred() {
         let target = SecuredKafka::start(1).await;
         let address = target.service.address("plain");
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         bed.both("CREATE TABLE cut (id int PRIMARY KEY)").await;
         bed.both("INSERT INTO cut SELECT generate_series(1, 100)")
             .await;
@@ -310,7 +310,7 @@ mod long {
         let target = SecuredKafka::start(1).await;
         let address = target.service.address("plain");
         for has_registry in [true, false] {
-            let mut bed = Bed::new().await;
+            let mut bed = Bed::new().await.bare();
             let mut config = with_outbox(with_subscriber(&bed), &bed);
             if !has_registry {
                 config.remove_section("registry");
@@ -342,7 +342,7 @@ mod long {
     async fn a_second_export_is_marked_and_an_undrained_subscriber_is_refused() {
         let target = SecuredKafka::start(1).await;
         let address = target.service.address("plain");
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         let mut config = with_outbox(with_subscriber(&bed), &bed);
         config.remove_section("registry");
         let pipeline = run_and_drain(&bed, &config, true).await;
@@ -350,7 +350,7 @@ mod long {
         second
             .text("export", "topic_prefix", &format!("{}.second", bed.name))
             .remove_section("subscriber");
-        let other = Bed::new().await;
+        let other = Bed::new().await.bare();
         other
             .subscriber()
             .await

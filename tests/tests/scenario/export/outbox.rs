@@ -66,7 +66,7 @@ async fn teardown_discards_no_event_unasked() {
         (false, emit("a", "k", 1)),
         (true, emit("a", "k", 1)),
     ] {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(OUTBOX).await;
         let publisher = bed.publisher().await;
         let config = if has_subscriber {
@@ -97,7 +97,7 @@ async fn teardown_discards_no_event_unasked() {
 
 #[tokio::test]
 async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     publisher
         .run(&format!("{OUTBOX}; {}", insert("'a'", 1)))
@@ -181,7 +181,7 @@ mod long {
 
     #[tokio::test]
     async fn keys_keep_their_bytes_across_migrations_restarts_and_writers() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, prefix) = (bed.publisher().await, format!("{}.outbox", bed.name));
         let topics = EventTopics::new(&bed, &prefix);
         publisher
@@ -222,7 +222,7 @@ mod long {
 
     #[tokio::test]
     async fn a_routing_value_cannot_name_an_illegal_or_own_topic_or_too_many() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, name) = (bed.publisher().await, &bed.name);
         publisher
             .run(&format!("{OUTBOX}; {TABLE}; INSERT INTO t VALUES (1, 'a')"))
@@ -287,7 +287,7 @@ mod long {
 
     #[tokio::test]
     async fn more_partitions_mark_the_outbox_and_the_messages() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(OUTBOX).await;
         let mut config = with_outbox(alone(&bed), &bed);
@@ -325,7 +325,7 @@ mod long {
     #[tokio::test]
     async fn a_reset_neither_skips_nor_repeats_events() {
         for snapshot in ["initial", "never"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let publisher = bed.publisher().await;
             publisher.run(OUTBOX).await;
             let mut config = with_outbox(alone(&bed), &bed);
@@ -350,7 +350,7 @@ mod long {
 
     #[tokio::test]
     async fn partitions_that_the_pattern_misses_are_refused() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let create = "PARTITION BY HASH (id);
             CREATE TABLE part PARTITION OF outbox FOR VALUES WITH (MODULUS 1, REMAINDER 0)";
         bed.publisher()
@@ -368,7 +368,7 @@ mod long {
 
     #[tokio::test]
     async fn only_committed_messages_appear_and_the_subscriber_ignores_them() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(&format!("{OUTBOX}; {TABLE}")).await;
         let publisher = bed.publisher().await;
         let small = format!(

@@ -8,7 +8,7 @@ use crate::debezium::topics::EventTopics;
 
 #[tokio::test]
 async fn positions_rise_through_large_rows_a_copy_and_a_restart_beside_a_subscriber() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     bed.both(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
         .await;

@@ -12,7 +12,7 @@ mod long {
 
     #[tokio::test]
     async fn a_dropped_table_is_listed_until_its_topic_is_deleted() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let create = "CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE kept (LIKE old)";
         publisher.run(create).await;
@@ -41,7 +41,7 @@ mod long {
 
     #[tokio::test]
     async fn a_value_or_a_row_that_does_not_fit_stops_the_export_until_a_setting_allows_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run("CREATE TABLE t (id int PRIMARY KEY, price numeric(5), v text)")
@@ -104,7 +104,7 @@ mod long {
 
     #[tokio::test]
     async fn an_incompatible_schema_stops_the_export_until_it_is_accepted() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
@@ -153,7 +153,7 @@ mod long {
 
     #[tokio::test]
     async fn colliding_topics_and_a_producer_without_the_export_are_refused() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
@@ -207,7 +207,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_whose_topic_no_longer_adds_up_is_marked_and_an_ordinary_rename_is_not() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         for table in [
             "back",
@@ -277,7 +277,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_that_lost_its_state_stops_and_then_marks_its_tables() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
@@ -317,7 +317,7 @@ mod long {
 
     #[tokio::test]
     async fn records_lost_to_retention_stop_the_export_and_a_reset_marks_its_tables() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))

@@ -30,7 +30,7 @@ mod long {
             "producer.id.expiration.check.interval.ms=200",
         ];
         let kafka = SecuredKafka::with_properties(1, &expiry).await;
-        let mut bed = Bed::new().await;
+        let mut bed = Bed::new().await.bare();
         bed.topic.kafka = kafka.service.address("plain").to_owned();
         bed.both(TABLE).await;
         let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
@@ -58,7 +58,7 @@ mod long {
 
     #[tokio::test]
     async fn a_refused_first_batch_is_not_lost_behind_the_second() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let proxy = Proxy::to_kafka(&bed.topic.kafka).await;

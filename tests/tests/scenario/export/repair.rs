@@ -15,7 +15,7 @@ async fn repair_all(pipeline: &Pipeline) {
 
 #[tokio::test]
 async fn a_repair_deletes_only_the_keys_that_the_table_lacks() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let create = format!(
         "{TABLE}; INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c');
@@ -59,7 +59,7 @@ async fn a_repair_deletes_only_the_keys_that_the_table_lacks() {
 #[tokio::test]
 async fn a_rewind_neither_loses_nor_doubles_the_rows_that_are_written_meanwhile() {
     const TABLES: [&str; 3] = ["grown", "keyless", "t"];
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let create = format!(
         "{TABLE}; INSERT INTO t SELECT generate_series(1, 9);
@@ -120,7 +120,7 @@ async fn a_rewind_neither_loses_nor_doubles_the_rows_that_are_written_meanwhile(
 
 #[tokio::test]
 async fn omitted_rows_are_exported_only_on_request_and_a_truncate_event_replaces_a_rewind() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let create = format!(
         "{TABLE}; INSERT INTO t VALUES (1, 'a');

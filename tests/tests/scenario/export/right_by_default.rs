@@ -10,14 +10,14 @@ mod long {
 
     #[tokio::test]
     async fn a_large_value_stays_a_truncate_is_repaired_and_a_placeholder_marks_its_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare_stream();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!(
                 "{TABLE}; INSERT INTO t VALUES (1, {BODY}), (2, 'b')"
             ))
             .await;
-        let pipeline = bed.set_up(alone(&bed).keep_export_defaults()).await;
+        let pipeline = bed.set_up(&alone(&bed)).await;
         let process = start_marking(&pipeline, "run");
         for sql in [
             "SELECT",
@@ -43,7 +43,10 @@ mod long {
 
     #[tokio::test]
     async fn a_repair_keeps_the_keys_of_another_database_in_the_same_topic() {
-        let beds = [Bed::new().await, Bed::new().await];
+        let beds = [
+            Bed::new().await.bare_stream(),
+            Bed::new().await.bare_stream(),
+        ];
         let topic = crate::export::topic(&beds[0], "all");
         let mut running = Vec::new();
         for (bed, id) in beds.iter().zip([1, 2]) {
@@ -51,7 +54,6 @@ mod long {
             bed.publisher().await.run(&rows).await;
             let mut config = alone(bed);
             config
-                .keep_export_defaults()
                 .set("export", "flatten", true)
                 .text("export", "route_keys", "unchanged")
                 .text(

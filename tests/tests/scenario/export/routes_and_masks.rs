@@ -11,7 +11,7 @@ mod long {
 
     #[tokio::test]
     async fn a_new_table_joins_a_shared_topic_and_a_dropped_one_is_marked() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
         let create = |name| {
             format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1)")
@@ -79,7 +79,7 @@ mod long {
 
     #[tokio::test]
     async fn a_renamed_column_or_table_does_not_escape_its_mask() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
         publisher
             .run("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (0, 'secret')")
@@ -148,7 +148,7 @@ mod long {
 
     #[tokio::test]
     async fn a_renamed_column_of_a_root_without_events_does_not_escape_its_exclusion() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let create = "CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY LIST (id);
             CREATE TABLE part (v text, id int NOT NULL);
@@ -188,7 +188,7 @@ mod long {
 
     #[tokio::test]
     async fn a_mask_for_a_misspelled_table_stops_the_export_before_the_first_value() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
         let create = "CREATE TABLE users (id int PRIMARY KEY, card text, note text);
                       CREATE TABLE other (id int PRIMARY KEY, note text);
@@ -229,7 +229,7 @@ mod long {
 
     #[tokio::test]
     async fn a_mask_that_misses_only_by_case_is_refused_and_a_foreign_key_gets_the_same_hash() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
         let create = r#"CREATE TABLE t (email varchar(9) PRIMARY KEY);
             CREATE TABLE u (id int PRIMARY KEY, "Email" varchar(20) REFERENCES t);
@@ -279,7 +279,7 @@ mod long {
 
     #[tokio::test]
     async fn a_generated_column_does_not_expose_a_masked_one() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let add = |name: &str| {
             format!("ALTER TABLE t ADD {name} text GENERATED ALWAYS AS (lower(v)) STORED")
@@ -315,7 +315,7 @@ mod long {
 
     #[tokio::test]
     async fn a_dropped_generated_column_needs_a_decision_and_an_ordinary_one_does_not() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let create = format!(
             "CREATE TABLE t (id int PRIMARY KEY, v text, w int);
@@ -343,7 +343,7 @@ mod long {
     #[tokio::test]
     async fn a_hashed_key_that_values_leave_out_does_not_escape_its_mask() {
         for rename in ["RENAME email TO address", "RENAME TO u"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let publisher = bed.publisher().await;
             let create = "CREATE TABLE t (email text PRIMARY KEY, v int);
                           INSERT INTO t VALUES ('secret', 1)";
@@ -374,7 +374,7 @@ mod long {
                 "no longer matches",
             ),
         ] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let publisher = bed.publisher().await;
             let create = format!(
                 "{OUTBOX}; CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY LIST (id);

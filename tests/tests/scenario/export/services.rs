@@ -32,7 +32,7 @@ pub(super) async fn read_gauge(process: &Process, name: &str) -> i64 {
 
 #[tokio::test]
 async fn an_error_of_the_export_leaves_replication_running_and_can_be_waited_for() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(TABLE).await;
     let mut config = with_subscriber(&bed);
@@ -106,7 +106,7 @@ mod long {
 
     #[tokio::test]
     async fn a_colliding_topic_and_a_state_topic_that_loses_records_are_refused() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_table(&bed).await;
         let pipeline = bed.not_set_up(alone(&bed).text("export", "on_error", "wait"));
         let assert_refused = async |text: &str| {
@@ -149,7 +149,7 @@ mod long {
 
     #[tokio::test]
     async fn a_topic_with_earlier_events_or_with_moved_keys_marks_its_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         for table in ["empty", "new", "used"] {
             let create =
@@ -182,7 +182,7 @@ mod long {
 
     #[tokio::test]
     async fn only_a_confirmed_answer_of_the_registry_marks_the_tables() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_table(&bed).await;
         let (publisher, front) = (
             bed.publisher().await,
@@ -240,7 +240,7 @@ mod long {
 
     #[tokio::test]
     async fn an_exporter_that_stays_in_its_group_without_progress_is_stalled() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_table(&bed).await;
         let mut config = alone(&bed);
         config.set("kafka", "session.timeout.ms", 240_000);
@@ -264,7 +264,7 @@ mod long {
 
     #[tokio::test]
     async fn wait_sees_a_request_behind_an_open_kafka_transaction() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         create_table(&bed).await;
         let mut pipeline = bed.set_up(&alone(&bed)).await;
         pipeline.start_producer();
@@ -303,7 +303,7 @@ mod long {
 
     #[tokio::test]
     async fn the_documented_acls_suffice_for_the_exporter_and_its_commands() {
-        let (bed, kafka) = tokio::join!(Bed::new(), SecuredKafka::start(1));
+        let (bed, kafka) = tokio::join!(async { Bed::new().await.bare() }, SecuredKafka::start(1));
         create_table(&bed).await;
         let mut config = alone(&bed);
         config.set("export", "transaction_metadata", true);
@@ -360,7 +360,10 @@ mod long {
 
     #[tokio::test]
     async fn a_broker_that_cannot_create_its_transaction_log_is_reported_as_such() {
-        let (bed, kafka) = tokio::join!(Bed::new(), SecuredKafka::without_transaction_log());
+        let (bed, kafka) = tokio::join!(
+            async { Bed::new().await.bare() },
+            SecuredKafka::without_transaction_log()
+        );
         create_table(&bed).await;
         let mut config = alone(&bed);
         kafka.configure(&mut config, "admin");

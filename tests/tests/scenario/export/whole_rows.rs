@@ -121,17 +121,17 @@ mod long {
 
     #[tokio::test]
     async fn the_script_and_the_capture_keep_whole_rows_and_the_undo_restores_the_identities() {
-        check_script_and_capture(&Bed::new().await, OBSTACLES_OF_18).await;
+        check_script_and_capture(&Bed::new().await.bare(), OBSTACLES_OF_18).await;
     }
 
     #[tokio::test]
     async fn whole_rows_work_on_14() {
-        check_script_and_capture(&Bed::on(Stack::own(14, 14).await).await, &[]).await;
+        check_script_and_capture(&Bed::on(Stack::own(14, 14).await).await.bare(), &[]).await;
     }
 
     #[tokio::test]
     async fn whole_rows_end_the_placeholders_of_a_running_stream_and_keep_its_keys() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(KEYED_TABLES).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let body = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 500) i)";

@@ -27,7 +27,7 @@ mod long {
 
     #[tokio::test]
     async fn a_json_export_without_a_registry_has_the_facts_of_each_change() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         publisher.run("CREATE TABLE u (id int PRIMARY KEY)").await;
@@ -83,7 +83,7 @@ mod long {
 
     #[tokio::test]
     async fn an_avro_export_reads_a_producer_without_a_registry() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         // Only the facts then name the key.
@@ -108,7 +108,7 @@ mod long {
     /// The exporter lacks the registry that has the facts.
     #[tokio::test]
     async fn an_exporter_stops_at_facts_that_it_cannot_read() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let with = bed.write(&alone(&bed), "with");

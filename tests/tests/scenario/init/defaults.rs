@@ -138,7 +138,7 @@ async fn three_variables_and_two_commands_make_a_replica_that_follows_an_upgrade
 #[tokio::test]
 async fn default_names_take_over_neither_a_slot_nor_a_topic() {
     let programs = Client::find("pg_dump").await;
-    let (bed, other) = (Bed::new().await, Bed::new().await);
+    let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
     let mut shell = PlainShell::open(&bed, &programs).await;
     shell.run("walbraid setup").await.expect(0);
     shell.subscriber.clone_from(&other.subscriber_url);
@@ -167,7 +167,7 @@ async fn default_names_take_over_neither_a_slot_nor_a_topic() {
 #[tokio::test]
 async fn a_login_that_may_not_gets_the_sql_for_its_administrator() {
     let programs = Client::find("pg_dump").await;
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut shell = PlainShell::open(&bed, &programs).await;
     bed.both(&format!("CREATE USER {} PASSWORD 'secret'", bed.name))
         .await;
@@ -193,7 +193,7 @@ async fn a_login_that_may_not_gets_the_sql_for_its_administrator() {
 
 #[tokio::test]
 async fn an_administrator_who_is_no_superuser_creates_the_owners() {
-    let (bed, programs) = (Bed::new().await, Client::find("pg_dump").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("pg_dump").await);
     let mut shell = PlainShell::open(&bed, &programs).await;
     let (name, subscriber) = (&bed.name, bed.subscriber().await);
     let administrator = format!(
@@ -209,7 +209,7 @@ async fn an_administrator_who_is_no_superuser_creates_the_owners() {
 
 #[tokio::test]
 async fn teardown_removes_the_publication_that_a_refused_setup_has_left() {
-    let (bed, programs) = (Bed::new().await, Client::find("pg_dump").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("pg_dump").await);
     let shell = PlainShell::open(&bed, &programs).await;
     bed.subscriber()
         .await
@@ -223,7 +223,7 @@ async fn teardown_removes_the_publication_that_a_refused_setup_has_left() {
 
 #[tokio::test]
 async fn setup_refuses_a_stream_that_could_not_apply_its_first_change() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher
         .run("CREATE TABLE t (id int PRIMARY KEY, v text)")
@@ -270,7 +270,7 @@ async fn list_marks(bed: &Bed) -> String {
 
 #[tokio::test]
 async fn rows_that_walbraid_has_not_copied_are_unverified_until_they_are_compared() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE equal (id int PRIMARY KEY); INSERT INTO equal VALUES (1);
          CREATE TABLE large (id int PRIMARY KEY); INSERT INTO large SELECT generate_series(1, 1e5);
@@ -307,7 +307,7 @@ async fn rows_that_walbraid_has_not_copied_are_unverified_until_they_are_compare
 
 #[tokio::test]
 async fn drift_is_found_without_replicated_ddl() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let mut config = bed.config();
     config.set("ddl", "drift_interval_ms", 200);
@@ -328,7 +328,7 @@ async fn drift_is_found_without_replicated_ddl() {
 
 #[tokio::test]
 async fn status_verify_and_promote_say_what_is_left_out() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     let narrow =

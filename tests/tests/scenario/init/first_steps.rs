@@ -22,7 +22,7 @@ async fn psql(url: &str, script: &Path) -> (bool, String) {
 
 #[tokio::test]
 async fn each_script_of_init_prepares_its_server_and_can_be_repeated() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let (name, schema) = (&bed.name, "a'b :c $$ \\");
     publisher
@@ -112,7 +112,7 @@ async fn init_writes_only_names_addresses_roles_and_choices() {
 
 #[tokio::test]
 async fn init_reads_the_roles_from_the_publisher_and_invents_no_password_for_its_login() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let name = &bed.name;
     let application = format!(
         "CREATE ROLE {name}_app; CREATE ROLE {name}_billing; CREATE ROLE {name}_reader;
@@ -186,7 +186,7 @@ async fn init_writes_a_registry_only_on_request_or_for_an_avro_export() {
 
 #[tokio::test]
 async fn the_script_for_a_migration_names_a_missing_owner_and_a_grant_that_may_differ() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let directory = tempfile::tempdir().unwrap();
     let (file, owner) = (directory.path().join("shop.toml"), &bed.name);
     let init = [
@@ -253,7 +253,7 @@ async fn init_overwrites_nothing_and_prints_sql_for_the_edited_configuration() {
 
 #[tokio::test]
 async fn setup_warns_of_tables_that_refuse_updates_and_its_remedy_works() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let numbered = (10..22).map(|number| format!("CREATE TABLE t{number} (v int);"));
     bed.both(&format!(
@@ -303,7 +303,7 @@ async fn setup_warns_of_tables_that_refuse_updates_and_its_remedy_works() {
 
 #[tokio::test]
 async fn setup_prefers_the_pg_dump_of_the_publishers_version() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     // Only pg_dump can create an operator.
     let schema = "CREATE OPERATOR <-> (function = int4mi, leftarg = int, rightarg = int);

@@ -7,7 +7,7 @@ use walbraid_tests::process::{Process, run};
 
 #[tokio::test]
 async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let name = &bed.name;
     bed.both(&format!(
@@ -124,7 +124,7 @@ mod long {
             assert!(rating.trim().parse::<f64>().unwrap() <= 2.5, "{rating}");
         }
 
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let pipeline = bed.set_up(&bed.config()).await;
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();

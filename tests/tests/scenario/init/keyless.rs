@@ -59,7 +59,7 @@ async fn check_publisher_script(bed: &Bed) {
 
 #[tokio::test]
 async fn the_script_refuses_tables_without_an_identity_or_gives_them_one() {
-    check_publisher_script(&Bed::new().await).await;
+    check_publisher_script(&Bed::new().await.bare()).await;
 }
 
 const STORED: &str = "b int GENERATED ALWAYS AS (a + 1) STORED";
@@ -70,7 +70,7 @@ const PUBLISHES_GENERATED: &str = "SELECT pubgencols = 's' FROM pg_publication";
 
 #[tokio::test]
 async fn the_script_gives_a_table_with_a_generated_column_an_identity_that_works_or_refuses() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let full = ["--set=publisher.keyless_tables=full"];
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &full).await;
     let publisher = bed.publisher().await;
@@ -109,7 +109,7 @@ async fn the_script_gives_a_table_with_a_generated_column_an_identity_that_works
 
 #[tokio::test]
 async fn setup_and_the_capture_keep_tables_with_generated_columns_writable() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     bed.both(&format!(
         "CREATE TABLE old (a int NOT NULL UNIQUE, {STORED})"
@@ -155,7 +155,7 @@ async fn setup_and_the_capture_keep_tables_with_generated_columns_writable() {
 
 #[tokio::test]
 async fn a_future_partition_has_its_generated_columns_published_only_if_it_commits_without_a_key() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let mut pipeline = bed.pipeline_with(&with_full_identity(&bed)).await;
     let partition = format!(
@@ -183,7 +183,7 @@ async fn a_future_partition_has_its_generated_columns_published_only_if_it_commi
 
 #[tokio::test]
 async fn the_capture_gives_way_when_a_publication_gains_tables_that_are_in_use() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE a (id int); CREATE TABLE z (id int)",
     )
@@ -296,7 +296,7 @@ async fn check_capture(bed: &Bed) {
 
 #[tokio::test]
 async fn the_capture_keeps_full_identity_exactly_while_a_table_has_no_key() {
-    check_capture(&Bed::new().await).await;
+    check_capture(&Bed::new().await.bare()).await;
 }
 
 /// Whether a new table without a key takes a DELETE.
@@ -307,7 +307,7 @@ async fn takes_deletes(publisher: &Session) -> bool {
 
 #[tokio::test]
 async fn setup_makes_the_capture_follow_the_setting() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -331,7 +331,7 @@ async fn setup_makes_the_capture_follow_the_setting() {
 
 #[tokio::test]
 async fn the_capture_warns_if_a_column_list_defeats_full_identity() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, hidden int)")
         .await;
     let publish = format!(
@@ -356,13 +356,13 @@ mod long {
     #[tokio::test]
     async fn the_script_and_the_capture_work_on_14() {
         let stack = Stack::own(14, 14).await;
-        check_publisher_script(&Bed::on(stack.between(&stack, &stack)).await).await;
-        check_capture(&Bed::on(stack).await).await;
+        check_publisher_script(&Bed::on(stack.between(&stack, &stack)).await.bare()).await;
+        check_capture(&Bed::on(stack).await.bare()).await;
     }
 
     #[tokio::test]
     async fn a_reversal_gives_way_to_a_transaction_on_the_subscriber() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE a (id int); CREATE TABLE z (id int)")
             .await;
         let mut config = bed.config();
@@ -394,7 +394,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_that_joins_a_publication_through_its_root_gets_full_identity() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let script = format!(

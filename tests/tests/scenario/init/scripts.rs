@@ -45,7 +45,7 @@ async fn run_beside(
 
 #[tokio::test]
 async fn the_script_and_its_undo_give_way_to_a_transaction_on_two_tables() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let options = [FULL, "--set=ddl.mode=replicate"];
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &options).await;
     let publisher = bed.publisher().await;
@@ -65,7 +65,7 @@ async fn the_script_and_its_undo_give_way_to_a_transaction_on_two_tables() {
 
 #[tokio::test]
 async fn grants_and_their_undo_do_not_collide_with_truncate() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &["--schema=public"]).await;
     let publisher = bed.publisher().await;
     let keyed = TABLES.replace("id int", "id int PRIMARY KEY");
@@ -82,7 +82,7 @@ async fn grants_and_their_undo_do_not_collide_with_truncate() {
 
 #[tokio::test]
 async fn an_interrupted_script_has_published_nothing_and_can_be_repeated_and_undone() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &[FULL]).await;
     let (application, watcher) = (bed.publisher().await, bed.publisher().await);
     application.run(TABLES).await;
@@ -114,7 +114,7 @@ async fn an_interrupted_script_has_published_nothing_and_can_be_repeated_and_und
 
 #[tokio::test]
 async fn the_script_waits_for_a_table_that_is_being_created() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &[FULL]).await;
     run_beside(&bed, &stream, &[], [TABLES, "DELETE FROM a_log"]).await;
     assert!(bed.publisher().await.holds(A_IS_FULL).await);
@@ -122,7 +122,7 @@ async fn the_script_waits_for_a_table_that_is_being_created() {
 
 #[tokio::test]
 async fn a_script_with_a_new_password_says_that_the_role_keeps_its_own() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &[]).await;
     for is_repeated in [false, true] {
         let outcome = stream.run_script("publisher", &["--goal=export"]).await;
@@ -138,7 +138,7 @@ async fn a_script_with_a_new_password_says_that_the_role_keeps_its_own() {
 
 #[tokio::test]
 async fn the_script_survives_a_simultaneous_grant_of_its_parameter() {
-    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let (bed, programs) = (Bed::new().await.bare(), Client::find("psql").await);
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &[]).await;
     let (other, watcher) = (bed.publisher().await, bed.publisher().await);
     let pid = other.value("SELECT pg_backend_pid()").await;

@@ -42,7 +42,7 @@ async fn explained(pipeline: &Pipeline, transactions: u64) -> Value {
 #[tokio::test]
 async fn explain_counts_a_transaction_once_however_often_it_is_retried() {
     for workers in [1, 4] {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let subscriber = bed.subscriber().await;
         let fails_twice = "
@@ -83,7 +83,7 @@ async fn explain_counts_a_transaction_once_however_often_it_is_retried() {
 
 #[tokio::test]
 async fn explain_tells_why_one_table_is_serial_and_that_another_is_not() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = with_four_workers(&bed).await;
     let publisher = bed.publisher().await;
     for id in 0..3 {
@@ -122,7 +122,7 @@ async fn explain_tells_why_one_table_is_serial_and_that_another_is_not() {
 
 #[tokio::test]
 async fn dag_draws_the_edge_between_two_changes_of_one_row() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = with_four_workers(&bed).await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO plain VALUES (1, 0)").await;

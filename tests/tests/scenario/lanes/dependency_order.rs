@@ -70,7 +70,7 @@ async fn finish(bed: &Bed, mut pipeline: Pipeline) {
 
 #[tokio::test]
 async fn a_blocked_lane_holds_up_only_its_dependents_and_explain_names_the_table() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLES).await;
     let mut pipeline = start(&bed, &config(&bed)).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -149,7 +149,7 @@ mod long {
 
     #[tokio::test]
     async fn a_backlog_that_is_too_large_to_recover_is_waited_for() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = start_with_committed_offsets(&bed).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let holder = block_lane_0(&bed).await;
@@ -170,7 +170,7 @@ mod long {
 
     #[tokio::test]
     async fn after_a_producer_restart_a_blocked_lane_still_holds_up_only_its_dependents() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = start_with_committed_offsets(&bed).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let holder = block_lane_0(&bed).await;
@@ -205,7 +205,7 @@ mod long {
 
     #[tokio::test]
     async fn an_error_counts_only_after_all_lanes_and_dag_shows_edges_between_lanes() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let pipeline = start(&bed, &config(&bed)).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -241,7 +241,7 @@ mod long {
 
     #[tokio::test]
     async fn the_subscribers_own_indexes_and_triggers_wait_for_all_lanes_unless_declared_safe() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         bed.both(
             "CREATE EXTENSION citext;
@@ -276,7 +276,7 @@ mod long {
 
     #[tokio::test]
     async fn a_large_transaction_releases_its_locks_while_it_waits_for_another_lane() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let pipeline = start(&bed, &config(&bed)).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -303,7 +303,7 @@ mod long {
     /// In each of two lanes, the second transaction takes a lock that the other lane's first needs.
     #[tokio::test]
     async fn a_lock_cycle_through_two_lanes_is_broken() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let trigger = "CREATE SEQUENCE locked;
@@ -335,7 +335,7 @@ mod long {
 
     #[tokio::test]
     async fn transfers_between_members_stay_consistent_through_restarts_and_lost_sessions() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(bank::SCHEMA).await;
         let mut config = config(&bed);
         config.text("lanes", "key", "id");

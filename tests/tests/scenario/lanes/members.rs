@@ -51,7 +51,7 @@ async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() 
 /// A frozen member holds the next join back, as a broker's initial rebalance delay does.
 #[tokio::test]
 async fn a_restarted_consumer_applies_while_it_joins_and_gives_way_to_the_chosen_member() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;

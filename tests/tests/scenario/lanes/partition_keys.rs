@@ -32,7 +32,7 @@ async fn start(bed: &Bed) -> Pipeline {
 
 #[tokio::test]
 async fn rows_are_found_by_the_identity_of_the_partitions() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     bed.both(&partitioned("keyed", KEY)).await;
     bed.both(&partitioned("whole", "REPLICA IDENTITY FULL"))
@@ -68,7 +68,7 @@ async fn rows_are_found_by_the_identity_of_the_partitions() {
 
 #[tokio::test]
 async fn a_key_that_two_partitions_share_stops_without_deleting_either_row() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(&partitioned("t", KEY)).await;
     let mut pipeline = start(&bed).await;
     let publisher = bed.publisher().await;
@@ -85,7 +85,7 @@ async fn a_key_that_two_partitions_share_stops_without_deleting_either_row() {
 
 #[tokio::test]
 async fn a_subscriber_without_the_key_stops_until_it_is_added() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher.run(&partitioned("t", KEY)).await;
     subscriber

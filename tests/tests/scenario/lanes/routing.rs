@@ -9,7 +9,7 @@ mod long {
     use walbraid_tests::wait::{PATIENCE, until};
 
     async fn three_lanes() -> (Bed, Config, Pipeline) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();
         config
@@ -30,7 +30,7 @@ mod long {
 
     #[tokio::test]
     async fn lanes_and_keys_change_under_load_and_kills() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(bank::SCHEMA).await;
         let mut config = bed.config();
         config.text("lanes", "order", "dependency");

@@ -9,7 +9,7 @@ mod long {
     /// Uncompressed, the backlog is 320 MB. It compresses by more than 200 to 1.
     #[tokio::test]
     async fn a_highly_compressible_backlog_is_read_in_bounded_memory() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
             .await;
         let mut pipeline = bed.set_up(&bed.config()).await;
@@ -35,7 +35,7 @@ mod long {
 
     /// Random values, then 320 MB of repetitive ones, then random ones again.
     async fn read_at_a_distance(partitions: u32) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut config = bed.config();

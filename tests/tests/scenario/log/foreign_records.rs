@@ -146,7 +146,7 @@ async fn count_events(bed: &Bed) -> usize {
 }
 
 async fn check_every_reader(lanes: i32) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let pipeline = bed.set_up(&configure(&bed, lanes)).await;
     let processes = start_processes(&pipeline);
@@ -210,7 +210,7 @@ async fn check_every_reader(lanes: i32) {
 
 #[tokio::test]
 async fn an_undecodable_record_with_the_streams_key_is_an_error_and_no_panic() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut pipeline = bed.pipeline().await;
     replicate_row(&bed, &pipeline).await;

@@ -18,7 +18,7 @@ const CHANGES: &[&str] = &[
 #[tokio::test]
 async fn a_table_changes_in_any_way_whatever_compatibility_its_subject_had() {
     for level in ["BACKWARD", "FULL_TRANSITIVE"] {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
         let registry = &bed.stack.addresses.registry_url;
         let subject = format!("{}.public.t", bed.topic.name);

@@ -37,7 +37,7 @@ async fn tail(config: &Path, options: &[&str]) -> Vec<Value> {
 
 #[tokio::test]
 async fn changes_are_printed_with_their_names_and_values() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         r#"CREATE TABLE t (id int PRIMARY KEY, "a ""b" text, f float8, b bytea);
            CREATE TABLE big (id int PRIMARY KEY, v text);
@@ -92,7 +92,7 @@ mod long {
 
     #[tokio::test]
     async fn lanes_are_merged_searched_and_followed_across_producer_restarts() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut settings = bed.config();
         let mut pipeline = bed.set_up(&settings).await;

@@ -46,7 +46,7 @@ async fn status(pipeline: &Pipeline) -> String {
 
 #[tokio::test]
 async fn only_values_that_change_mark_their_table() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let cases = CASES.replace('␣', " ");
     let cases: Vec<Vec<&str>> = cases
         .lines()
@@ -103,7 +103,7 @@ async fn only_values_that_change_mark_their_table() {
 
 #[tokio::test]
 async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE quote (id int PRIMARY KEY, price numeric(10, 2), due date, note text)")
         .await;
     let address = TcpListener::bind("127.0.0.1:0")

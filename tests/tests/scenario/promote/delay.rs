@@ -28,7 +28,7 @@ async fn read_status(pipeline: &Pipeline) -> Value {
 
 #[tokio::test]
 async fn the_guide_recovers_a_dropped_table_from_a_delayed_subscriber() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher
         .run("CREATE TABLE orders (id serial PRIMARY KEY); INSERT INTO orders DEFAULT VALUES")
@@ -106,7 +106,7 @@ mod long {
 
     #[tokio::test]
     async fn each_transaction_is_applied_after_the_delay_and_the_topic_must_outlast_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (id int PRIMARY KEY, at timestamptz DEFAULT now())")
             .await;
@@ -156,7 +156,7 @@ mod long {
 
     #[tokio::test]
     async fn a_time_stops_all_lanes_before_the_same_transaction() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (tenant int PRIMARY KEY)").await;
         let mut config = bed.config();
@@ -209,7 +209,7 @@ mod long {
 
     #[tokio::test]
     async fn a_target_beyond_the_topic_is_a_gap_until_the_producer_has_written_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.set_up(&bed.config()).await;
@@ -230,7 +230,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_whose_copy_is_unfinished_is_not_at_the_target() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         publisher.run("INSERT INTO t VALUES (1)").await;
@@ -250,7 +250,7 @@ mod long {
 
     #[tokio::test]
     async fn a_forwarded_transaction_with_an_old_time_does_not_hide_an_applied_mistake() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.pipeline_with(&bed.config()).await;

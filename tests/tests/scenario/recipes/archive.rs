@@ -35,7 +35,7 @@ mod long {
     #[tokio::test]
     async fn an_archive_keeps_its_rows_through_migrations_and_dropped_partitions() {
         for is_via_root in [false, true] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let runner = RecipeRunner::new(Client::find("pg_dump").await, RECIPES);
             let publisher = bed.publisher().await;
             let subscriber = bed.subscriber().await;

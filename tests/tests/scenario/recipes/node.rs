@@ -62,7 +62,7 @@ mod long {
 
     #[tokio::test]
     async fn a_node_that_takes_writes_is_prepared_and_cleaned_beside_the_application() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let runner = RecipeRunner::new(Client::find("pg_dump").await, RECIPES);
         let (url, subscriber) = (&bed.subscriber_url, bed.subscriber().await);
         bed.both(ORDERS).await;

@@ -154,7 +154,7 @@ mod long {
     /// The servers have the oldest version, which does not know all settings of a new `pg_dump`.
     #[tokio::test]
     async fn lost_rows_references_and_tables_come_back_beside_the_application() {
-        let bed = Bed::on(Stack::own(14, 14).await).await;
+        let bed = Bed::on(Stack::own(14, 14).await).await.bare();
         let runner = RecipeRunner::new(Client::find("pg_dump").await, RECIPES);
         let publisher = bed.publisher().await;
         publisher.run(SHOP).await;

@@ -97,7 +97,7 @@ async fn await_stop(pipeline: &Pipeline, subscriber: &Session, text: &str) -> St
 
 #[tokio::test]
 async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repair() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let pipeline = bed.set_up(&waiting(&bed)).await;
@@ -135,7 +135,7 @@ async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repa
 
 #[tokio::test]
 async fn a_lane_that_waits_for_a_lock_is_retrying_in_the_metrics() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(&format!("{TABLE}; INSERT INTO t VALUES (1, 1)"))
         .await;
     let mut config = serving(&bed);
@@ -153,7 +153,7 @@ async fn a_lane_that_waits_for_a_lock_is_retrying_in_the_metrics() {
 
 #[tokio::test]
 async fn a_lane_that_loses_its_session_at_each_attempt_is_retrying() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let subscriber = bed.subscriber().await;
     let mut pipeline = bed.pipeline().await;
@@ -183,7 +183,7 @@ mod long {
 
     #[tokio::test]
     async fn a_restart_that_meets_the_same_error_keeps_the_time_of_the_stop() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         subscriber.run(REFUSE).await;
@@ -207,7 +207,7 @@ mod long {
 
     #[tokio::test]
     async fn retries_in_dependency_order_keep_the_time_of_the_stop() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let subscriber = bed.subscriber().await;
         let mut config = bed.config();
@@ -230,7 +230,7 @@ mod long {
 
     #[tokio::test]
     async fn a_standby_takes_over_a_stop_of_several_lanes_without_a_break() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut config = waiting(&bed);
@@ -260,7 +260,7 @@ mod long {
 
     #[tokio::test]
     async fn a_large_transaction_is_stopped_only_until_an_attempt_gets_further() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let more = "ALTER TABLE t ADD pad text; CREATE TABLE last (id int PRIMARY KEY)";
         bed.both(&format!("{TABLE}; {more}")).await;
         let subscriber = bed.subscriber().await;
@@ -290,7 +290,7 @@ mod long {
 
     #[tokio::test]
     async fn skip_resync_mark_synced_and_schema_apply_need_no_restart() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut pipeline = bed.pipeline_with(&waiting(&bed)).await;
@@ -340,7 +340,7 @@ mod long {
 
     #[tokio::test]
     async fn teardown_refuses_a_waiting_consumer_which_exits_if_the_stream_is_gone() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut pipeline = bed.pipeline_with(&waiting(&bed)).await;
         pipeline.consumer().expect_in_log(waits());
@@ -363,7 +363,7 @@ mod long {
 
     #[tokio::test]
     async fn a_role_without_privileges_waits_for_its_grants() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(&format!("{TABLE}; CREATE TABLE owned ()")).await;
         let subscriber = bed.subscriber().await;
         let role = role(&bed, &subscriber, "t").await;
@@ -403,7 +403,7 @@ mod long {
 
     #[tokio::test]
     async fn a_refused_schema_change_and_a_failed_deferred_statement_are_retried() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut config = replicating(&bed);

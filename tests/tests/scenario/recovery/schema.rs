@@ -48,7 +48,7 @@ async fn lose(bed: &Bed, pipeline: &mut Pipeline, script: &str) {
 
 #[tokio::test]
 async fn lost_migrations_are_restored_and_nothing_is_dropped_unasked() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(SCHEMA).await;
     let subscriber = bed.subscriber().await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -93,7 +93,7 @@ mod long {
 
     #[tokio::test]
     async fn a_script_keeps_local_objects_and_a_flowing_stream_is_restored_too() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let subscriber = bed.subscriber().await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -119,7 +119,7 @@ mod long {
 
     #[tokio::test]
     async fn exchanged_tables_and_renamed_labels_and_partition_keys_are_restored() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TYPE mood AS ENUM ('sad', 'fine');
              CREATE TABLE blue (id int PRIMARY KEY, m mood);
@@ -148,7 +148,7 @@ mod long {
     /// A prepared transaction blocks slot creation on the whole server, so this test has its own.
     #[tokio::test]
     async fn schema_changes_that_are_still_in_the_slot_are_not_applied_again() {
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         bed.both(SCHEMA).await;
         let mut config = replicating(&bed);
         config
@@ -177,7 +177,7 @@ mod long {
 
     #[tokio::test]
     async fn each_subscriber_recovers_from_a_lost_slot_in_its_own_mode() {
-        let (bed, other) = (Bed::new().await, Bed::new().await);
+        let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
         bed.both(SCHEMA).await;
         other.subscriber().await.run(SCHEMA).await;
         let mut config = replicating(&bed);
@@ -213,7 +213,7 @@ mod long {
 
     #[tokio::test]
     async fn a_recovery_revokes_but_neither_grants_nor_creates_untrusted_code() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (role, subscriber) = (&bed.name, bed.subscriber().await);
         bed.both(&format!(
             "{SCHEMA}; CREATE ROLE {role}; GRANT SELECT ON t TO {role};
@@ -266,7 +266,7 @@ mod long {
     #[tokio::test]
     async fn the_export_is_reset_only_if_it_has_lost_records() {
         const RESET: &str = "reset the export";
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let mut config = replicating(&bed);
         config
@@ -302,7 +302,7 @@ mod long {
 
     #[tokio::test]
     async fn schema_apply_waits_for_an_absent_consumer_only_if_schema_changes_are_pending() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;

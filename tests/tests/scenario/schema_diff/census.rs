@@ -88,7 +88,7 @@ fn the_census_agrees_with_the_queries_and_the_manual() {
 
 #[tokio::test]
 async fn the_census_has_every_column() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     check_server(&bed.publisher().await).await;
 }
 
@@ -101,7 +101,9 @@ mod long {
     async fn the_census_has_exactly_the_columns_of_all_versions() {
         let mut matched = BTreeSet::new();
         for (publisher, subscriber) in [(14, 19), (15, 18), (16, 17)] {
-            let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
+            let bed = Bed::on(Stack::own(publisher, subscriber).await)
+                .await
+                .bare();
             matched.extend(check_server(&bed.publisher().await).await);
             matched.extend(check_server(&bed.subscriber().await).await);
             // Each version describes each kind of object as the others do.

@@ -27,7 +27,7 @@ pub(crate) mod long {
 
     /// A place on servers that the available pg_dump can dump.
     pub(crate) async fn bed(pg_dump: &Client) -> Bed {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let fits = format!(
             "SELECT current_setting('server_version_num')::int / 10000 <= {}",
             pg_dump.major
@@ -35,7 +35,9 @@ pub(crate) mod long {
         let fits = bed.publisher().await.holds(&fits).await;
         match fits {
             true => bed,
-            false => Bed::on(Stack::own(pg_dump.major, pg_dump.major).await).await,
+            false => Bed::on(Stack::own(pg_dump.major, pg_dump.major).await)
+                .await
+                .bare(),
         }
     }
 
@@ -195,7 +197,7 @@ pub(crate) mod long {
             (SELECT amname FROM pg_class JOIN pg_am m ON m.oid = relam WHERE relname = 'stored'),
             (SELECT string_agg(attname, '' ORDER BY attnum) FROM pg_attribute
              WHERE attrelid = 'child'::regclass AND attnum > 0))";
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.publisher().await.run(SCHEMA).await;
         let pipeline = bed.not_set_up(&bed.config());
         let setup = ["setup", "--create-schema"];
@@ -266,7 +268,7 @@ pub(crate) mod long {
 
     #[tokio::test]
     async fn ordinary_tables_need_no_pg_dump_and_accept_the_published_columns() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let has_lists = "SELECT current_setting('server_version_num')::int >= 150000";
         let has_lists = publisher.holds(has_lists).await;

@@ -12,7 +12,7 @@ const APPLY: [&str; 3] = ["schema", "apply", "--yes"];
 
 #[tokio::test]
 async fn a_migration_that_only_changes_values_is_an_obstacle_until_the_table_is_copied() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE swapped (id int PRIMARY KEY, a int, b int);
          CREATE TABLE readded (LIKE swapped INCLUDING ALL);
@@ -69,7 +69,7 @@ async fn a_migration_that_only_changes_values_is_an_obstacle_until_the_table_is_
 
 #[tokio::test]
 async fn verify_compares_or_reports_generated_columns_that_are_not_published() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let function = "FUNCTION scale(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 *";
     bed.both(&format!(
         "CREATE {function} 2;
@@ -106,7 +106,7 @@ async fn verify_compares_or_reports_generated_columns_that_are_not_published() {
 
 #[tokio::test]
 async fn an_object_that_the_role_cannot_create_holds_back_only_what_needs_it() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let role = &bed.name;
     bed.both(&format!(
         "CREATE USER {role} IN ROLE auth_trust; GRANT CREATE ON SCHEMA public TO {role};
@@ -148,7 +148,7 @@ async fn an_object_that_the_role_cannot_create_holds_back_only_what_needs_it() {
 
 #[tokio::test]
 async fn a_domain_stays_when_the_object_in_its_default_is_dropped() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE FUNCTION first() RETURNS int RETURN 1; CREATE FUNCTION pick() RETURNS int RETURN 2;
          CREATE SEQUENCE counter; CREATE EXTENSION \"uuid-ossp\";

@@ -52,7 +52,7 @@ mod long {
 
     #[tokio::test]
     async fn a_reused_label_or_attribute_name_brings_a_copy_after_a_manual_migration() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let pipeline = start(&bed, TABLES, "off").await;
         bed.publisher().await.run(MIGRATION).await;
         assert_repaired(&bed, pipeline).await;
@@ -60,7 +60,7 @@ mod long {
 
     #[tokio::test]
     async fn a_reused_label_or_attribute_name_brings_a_copy_after_an_unseen_migration() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let pipeline = start(&bed, TABLES, "replicate").await;
         bed.publisher()
             .await
@@ -76,7 +76,7 @@ mod long {
 
     #[tokio::test]
     async fn rows_follow_new_partition_bounds_and_a_view_replaces_a_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let tables = "
             CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
             CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (20);

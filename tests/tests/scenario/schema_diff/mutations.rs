@@ -263,7 +263,7 @@ mod long {
     #[tokio::test]
     async fn each_change_is_found_and_made_on_the_oldest_version() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = Bed::on(Stack::own(14, 14).await).await;
+        let bed = Bed::on(Stack::own(14, 14).await).await.bare();
         let run = MutationRun::prepare(&bed, &pg_dump).await;
         run.check_commands(true).await;
     }

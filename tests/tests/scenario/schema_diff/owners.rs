@@ -38,7 +38,7 @@ async fn start(pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn the_objects_of_a_superuser_are_created_and_reported() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let schema = "ALTER SCHEMA public OWNER TO postgres;
         CREATE SCHEMA ext; GRANT USAGE ON SCHEMA ext TO PUBLIC;
         CREATE EXTENSION citext SCHEMA ext; CREATE EXTENSION pg_buffercache SCHEMA ext;
@@ -78,7 +78,7 @@ async fn the_objects_of_a_superuser_are_created_and_reported() {
 
 #[tokio::test]
 async fn the_code_of_an_ordinary_role_lends_no_privileges_until_it_has_its_owner() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let schema = "CREATE ROLE @_other; CREATE SCHEMA s AUTHORIZATION @_other; SET ROLE @_other;
         GRANT USAGE ON SCHEMA s TO PUBLIC;
         CREATE TABLE s.t (id int PRIMARY KEY); INSERT INTO s.t VALUES (1);
@@ -116,7 +116,7 @@ async fn the_code_of_an_ordinary_role_lends_no_privileges_until_it_has_its_owner
 
 #[tokio::test]
 async fn setup_names_the_owner_of_a_walbraid_schema_that_its_role_cannot_use() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let pipeline = prepare(&bed, "CREATE TABLE t (id int PRIMARY KEY)").await;
     let as_owner = format!("--set=subscriber.url={}", bed.subscriber_url);
     let setup = [SETUP[0], SETUP[1], &as_owner];

@@ -102,7 +102,7 @@ async fn check(bed: &Bed, rounds: u64) {
 
 #[tokio::test]
 async fn random_schemas_become_equal() {
-    check(&Bed::new().await, 3).await;
+    check(&Bed::new().await.bare(), 3).await;
 }
 
 mod long {
@@ -110,13 +110,15 @@ mod long {
 
     #[tokio::test]
     async fn many_random_schemas_become_equal() {
-        check(&Bed::new().await, soak::count(12, 40)).await;
+        check(&Bed::new().await.bare(), soak::count(12, 40)).await;
     }
 
     #[tokio::test]
     async fn random_schemas_become_equal_between_versions() {
         for (publisher, subscriber) in [(14, 19), (18, 15)] {
-            let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
+            let bed = Bed::on(Stack::own(publisher, subscriber).await)
+                .await
+                .bare();
             check(&bed, soak::count(2, 10)).await;
         }
     }

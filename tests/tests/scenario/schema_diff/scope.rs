@@ -8,7 +8,7 @@ const CUTOVER: [&str; 3] = ["cutover", "--quiet-period", "0"];
 
 #[tokio::test]
 async fn a_switch_is_not_safe_while_the_subscriber_would_behave_differently() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY REFERENCES t);
          CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
@@ -59,7 +59,7 @@ mod long {
 
     #[tokio::test]
     async fn tables_that_a_publication_excepts_are_not_demanded() {
-        let bed = Bed::on(Stack::own(19, 19).await).await;
+        let bed = Bed::on(Stack::own(19, 19).await).await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let schema = format!(
             "CREATE TABLE private (id serial PRIMARY KEY); CREATE VIEW v AS TABLE private;

@@ -22,7 +22,7 @@ async fn assert_next_ids(bed: &Bed, expected: &str) {
 
 #[tokio::test]
 async fn check_reports_the_lagging_sequences_of_domain_columns() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bed.publisher().await.run(FILL).await;
@@ -42,7 +42,7 @@ async fn check_reports_the_lagging_sequences_of_domain_columns() {
 
 #[tokio::test]
 async fn rows_raise_the_sequence_of_a_nested_domain() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(SCHEMA).await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     let insert = "INSERT INTO b VALUES (500)";
@@ -57,7 +57,7 @@ mod long {
 
     #[tokio::test]
     async fn cutover_sets_a_sequence_back_if_a_domain_refuses_its_values() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let ahead = "SELECT setval('a_seq', 5000000), setval('b_seq', 5000000)";
         bed.subscriber().await.run(ahead).await;

@@ -61,7 +61,7 @@ async fn create_and_migrate(bed: &Bed, table: &str, migration: &str) {
 
 #[tokio::test]
 async fn a_migration_leaves_no_sequence_behind_the_rows() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut config = replicating(&bed);
     config.text("sequences", "mode", "replicate");
     let mut pipeline = bed.set_up(&config).await;
@@ -92,7 +92,7 @@ mod long {
 
     #[tokio::test]
     async fn polls_follow_a_restart_of_an_exhausted_sequence_and_a_replacement() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut config = replicating(&bed);
         config.text("sequences", "mode", "replicate");
         let mut pipeline = bed.pipeline_with(&config).await;
@@ -136,7 +136,7 @@ mod long {
 
     #[tokio::test]
     async fn schema_apply_raises_the_sequences_that_it_creates() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v int)")
             .await;
         let mut pipeline = bed.pipeline_with(&super::super::replicating(&bed)).await;
@@ -150,7 +150,7 @@ mod long {
 
     #[tokio::test]
     async fn schema_apply_narrows_an_identity_whose_sequence_is_beyond_the_new_type() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
             .await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -165,7 +165,7 @@ mod long {
 
     #[tokio::test]
     async fn cutover_leaves_each_sequence_at_a_usable_value_or_refuses() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         for table in ["below", "spent"] {

@@ -12,7 +12,7 @@ mod long {
 
     #[tokio::test]
     async fn a_cutover_leaves_no_gap_and_a_promotion_asks_for_a_partition() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let fill = "INSERT INTO audit SELECT generate_series(1, 9)";

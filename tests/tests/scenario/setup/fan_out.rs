@@ -16,7 +16,7 @@ struct Further {
 
 impl Further {
     async fn of(first: &Bed, change: impl FnOnce(&mut Config) -> &mut Config) -> Self {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.subscriber().await.run(TABLE).await;
         let mut config = bed.config();
         config
@@ -53,7 +53,7 @@ async fn leave(pipeline: &mut Pipeline, flags: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut first = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -77,7 +77,7 @@ async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
 
 #[tokio::test]
 async fn a_subscriber_that_leaves_keeps_the_export_of_the_others() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut config = bed.config();
     config.text("export", "topic_prefix", &bed.name);
@@ -107,7 +107,7 @@ async fn a_subscriber_that_leaves_keeps_the_export_of_the_others() {
 
 #[tokio::test]
 async fn a_hint_names_the_configuration_if_the_default_is_another_subscribers() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TABLE).await;
     let mut first = bed.pipeline().await;
     let mut second = Further::of(&bed, |config| config).await;
@@ -159,9 +159,9 @@ mod long {
 
     #[tokio::test]
     async fn a_replica_that_stays_is_an_obstacle_and_healthy_only_while_its_server_is_fed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
-        let other = Bed::new().await;
+        let other = Bed::new().await.bare();
         other.subscriber().await.run(TABLE).await;
         let mut config = other.config();
         config.text("publisher", "url", &bed.publisher_url);
@@ -198,7 +198,7 @@ mod long {
 
     #[tokio::test]
     async fn each_subscriber_is_migrated_by_itself_and_only_one_is_cut_over() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let mut first = bed.pipeline().await;
         let mut second = Further::of(&bed, |config| config).await;
@@ -245,7 +245,7 @@ mod long {
         fn replicating(config: &mut Config) -> &mut Config {
             copying(config).text("ddl", "mode", "replicate")
         }
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let mut first = bed.pipeline_with(replicating(&mut bed.config())).await;
         let mut second = Further::of(&bed, |config| {
@@ -280,7 +280,7 @@ mod long {
 
     #[tokio::test]
     async fn subscribers_have_their_own_group_tables_and_pace() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(&format!("{TABLE}; CREATE TABLE u (id int)")).await;
         let mut first = bed
             .pipeline_with(bed.config().text("kafka", "group.id", &bed.name))
@@ -352,7 +352,7 @@ mod long {
 
     #[tokio::test]
     async fn only_a_fresh_copy_can_join_a_topic_that_has_lost_its_start() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let mut first = bed.pipeline().await;
         let publisher = bed.publisher().await;
@@ -399,7 +399,7 @@ mod long {
     #[tokio::test]
     async fn a_subscriber_joins_between_prepare_and_commit() {
         for (lanes, order) in [(1, "total"), (3, "total"), (3, "dependency")] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both(TABLE).await;
             let mut config = bed.config();
             config

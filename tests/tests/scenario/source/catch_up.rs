@@ -166,7 +166,7 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
 
 #[tokio::test]
 async fn random_histories_are_the_same_through_sql_and_through_the_walsender() {
-    compare_sources(Bed::new().await, 1, true, 2).await;
+    compare_sources(Bed::new().await.bare(), 1, true, 2).await;
 }
 
 mod long {
@@ -178,7 +178,7 @@ mod long {
     #[tokio::test]
     async fn a_large_transaction_leaves_a_running_walsender_only_if_that_is_behind() {
         // A replication origin in any database keeps a large transaction on the walsender.
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut config = bed.config();
         // An early status update could confirm a part of the first transaction.
@@ -221,7 +221,7 @@ mod long {
 
     #[tokio::test]
     async fn every_drain_of_a_large_transaction_goes_through_sql_and_is_not_decoded_again() {
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut config = bed.config();
@@ -253,17 +253,17 @@ mod long {
 
     #[tokio::test]
     async fn random_histories_are_the_same_in_four_lanes() {
-        compare_sources(Bed::new().await, 4, false, soak::count(3, 5)).await;
+        compare_sources(Bed::new().await.bare(), 4, false, soak::count(3, 5)).await;
     }
 
     #[tokio::test]
     async fn random_histories_are_the_same_from_the_oldest_publisher() {
-        compare_sources(Bed::on(Stack::own(14, 18).await).await, 1, false, 3).await;
+        compare_sources(Bed::on(Stack::own(14, 18).await).await.bare(), 1, false, 3).await;
     }
 
     #[tokio::test]
     async fn a_backlog_that_begins_with_unpublished_wal_is_read_through_sql() {
-        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut config = bed.config();

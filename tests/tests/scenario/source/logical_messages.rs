@@ -9,7 +9,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 /// `prefix` is an expression for a text that has no UTF-8 form.
 async fn passes(encoding: &str, prefix: &str, lanes: u32) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (name, server) = (&bed.name, &bed.stack.addresses.publisher_url);
     let server = Session::open(server).await;
     server.run(&format!("DROP DATABASE {name} (FORCE)")).await;
@@ -112,7 +112,7 @@ fn collect_prefixes(value: &Value, found: &mut Vec<String>) {
 }
 
 async fn check_savepoints(lanes: u32) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
     let small = format!(
         "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",

@@ -11,7 +11,7 @@ const TREE: &str = "
 
 #[tokio::test]
 async fn mixed_publications_are_checked_and_verified_under_the_root() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     publisher.run(TREE).await;
     // The other publication's UPDATE and DELETE are sent under the root's name too.
@@ -47,7 +47,7 @@ async fn mixed_publications_are_checked_and_verified_under_the_root() {
 
 #[tokio::test]
 async fn a_switch_between_root_and_partitions_marks_only_tables_that_lack_rows() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(TREE).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let mut pipeline = bed.pipeline().await;
@@ -92,7 +92,7 @@ async fn a_switch_between_root_and_partitions_marks_only_tables_that_lack_rows()
 
 #[tokio::test]
 async fn check_asks_for_the_root_of_partitions_hashed_on_an_enum() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut sql = "CREATE TYPE mood AS ENUM ('a'); CREATE DOMAIN moods AS mood[];".to_owned();
     for (name, of, key) in [
         ("a", "mood", "k"),

@@ -154,7 +154,7 @@ const CASES: &[Published] = &[
 /// The walsender would refuse them at the first row, for good.
 #[tokio::test]
 async fn publications_that_contradict_each_other_are_refused_before_there_is_a_slot() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let publisher = bed.publisher().await;
     publisher
@@ -209,7 +209,7 @@ async fn publications_that_contradict_each_other_are_refused_before_there_is_a_s
 
 #[tokio::test]
 async fn of_each_publication_what_it_shows_arrives_and_nothing_else() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     publisher.run("DROP PUBLICATION everything").await;
     let mut names = Vec::new();
@@ -250,7 +250,7 @@ mod long {
 
     #[tokio::test]
     async fn commands_survive_a_table_that_is_dropped_while_they_list_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, pipeline) = (bed.publisher().await, bed.not_set_up(&bed.config()));
         let commands: [&[&str]; 3] = [&["setup"], &["check"], &["schema", "diff"]];
         for command in commands {
@@ -273,7 +273,7 @@ mod long {
 
     #[tokio::test]
     async fn a_stream_without_tables_is_healthy_only_in_an_empty_database() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let publish = "DROP PUBLICATION everything;
                        CREATE PUBLICATION everything FOR TABLES IN SCHEMA public";

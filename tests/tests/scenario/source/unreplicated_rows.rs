@@ -9,7 +9,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_with_an_unpublished_child_is_neither_equal_safe_nor_healthy() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TABLE sample (id int PRIMARY KEY); CREATE SCHEMA inner_rows;
              CREATE TABLE inner_rows.chunk (PRIMARY KEY (id)) INHERITS (sample)",
@@ -50,7 +50,7 @@ mod long {
 
     #[tokio::test]
     async fn an_extension_keeps_its_own_rows_and_a_namesake_of_the_scheduler_is_replicated() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE SCHEMA cron; CREATE TABLE cron.job (id int PRIMARY KEY);
              CREATE TABLE installed (id uuid PRIMARY KEY DEFAULT gen_random_uuid());
@@ -92,7 +92,7 @@ mod long {
 
     #[tokio::test]
     async fn a_copy_with_a_generated_column_omits_the_extensions_own_rows() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TABLE unit (id int PRIMARY KEY, twice int); INSERT INTO unit VALUES (1, 2);
              ALTER EXTENSION plpgsql ADD TABLE unit;
@@ -116,7 +116,7 @@ mod long {
 
     #[tokio::test]
     async fn an_export_of_a_table_with_an_unpublished_child_is_not_healthy() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher
             .run(&format!(

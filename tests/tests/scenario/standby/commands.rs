@@ -71,7 +71,7 @@ mod long {
 
     #[tokio::test]
     async fn a_slot_on_a_standby_is_checked_lost_recreated_and_reversed() {
-        let rig = ClusterBed::with_subscriber(18).await;
+        let rig = ClusterBed::with_subscriber(18).await.bare();
         let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let standby = rig.start_standby(StandbyOptions::PLAIN).await;
@@ -158,7 +158,7 @@ mod long {
 
     #[tokio::test]
     async fn commands_name_a_paused_standby_a_wrong_url_and_a_leftover_slot() {
-        let rig = ClusterBed::with_subscriber(18).await;
+        let rig = ClusterBed::with_subscriber(18).await.bare();
         let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         publisher.run("INSERT INTO t VALUES (1)").await;

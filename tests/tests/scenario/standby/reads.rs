@@ -81,7 +81,7 @@ mod long {
 
     #[tokio::test]
     async fn a_copy_waits_for_a_standby_whose_replay_is_paused() {
-        let rig = ClusterBed::with_subscriber(18).await;
+        let rig = ClusterBed::with_subscriber(18).await.bare();
         let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
         bed.both(TABLES).await;
         fill(&publisher, "t", 2_000).await;
@@ -139,7 +139,7 @@ mod long {
 
     #[tokio::test]
     async fn a_copy_and_the_slot_survive_a_restart_during_migrations_and_vacuum() {
-        let rig = ClusterBed::with_subscriber(16).await;
+        let rig = ClusterBed::with_subscriber(16).await.bare();
         let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
         let name = &bed.name;
         bed.both(&format!(
@@ -194,7 +194,7 @@ mod long {
 
     #[tokio::test]
     async fn a_standby_serves_a_backlog_and_is_not_read_after_its_own_promotion() {
-        let rig = ClusterBed::with_subscriber(18).await;
+        let rig = ClusterBed::with_subscriber(18).await.bare();
         let bed = &rig.bed;
         bed.both(TABLES).await;
         let mut pipeline = set_up(&rig, "ALL TABLES", &[SLOT_ON_STANDBY]).await;

@@ -66,7 +66,7 @@ async fn standby(admin: &Session, slot: &str, xmin: u32) -> TcpStream {
 
 #[tokio::test]
 async fn the_consumer_and_doctor_name_the_transaction_that_hides_an_index() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int, v int); INSERT INTO t SELECT generate_series(1, 50), 0")
         .await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -102,7 +102,7 @@ async fn the_consumer_and_doctor_name_the_transaction_that_hides_an_index() {
 
 #[tokio::test]
 async fn a_session_that_waits_for_a_lock_is_listed_once_and_not_as_a_long_transaction() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (url, admin) = (&bed.subscriber_url, bed.subscriber().await);
     admin.run("CREATE TABLE t (id int)").await;
     let (_holder, fix) = session(url, "BEGIN; TABLE t").await;
@@ -280,7 +280,7 @@ mod long {
 
     #[tokio::test]
     async fn a_healthy_pair_is_quiet_until_its_limits_are_exceeded() {
-        let bed = Bed::on(Stack::own(16, 18).await).await;
+        let bed = Bed::on(Stack::own(16, 18).await).await.bare();
         bed.both("CREATE TABLE log (v int)").await;
         let mut pipeline = bed.pipeline().await;
         bed.publisher().await.run(&subtransactions(100)).await;

@@ -15,7 +15,7 @@ async fn open_page(process: &Process) -> Browser {
 
 #[tokio::test]
 async fn the_status_page_shows_names_as_text_and_no_row_values() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let table = "\"<img src=x onerror=alert(1)>\"";
     bed.both(&format!(
         "CREATE TABLE {table} (id text PRIMARY KEY, n int)"
@@ -63,7 +63,7 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
 
 #[tokio::test]
 async fn the_page_of_a_process_shows_a_retrying_lane() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
         .await;
     let mut config = bed.config();
@@ -89,7 +89,7 @@ mod long {
 
     #[tokio::test]
     async fn the_status_page_of_an_exporter_shows_its_events_and_hides_the_lanes() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let table = "CREATE TABLE t AS SELECT generate_series(1, 1234) id";
         bed.publisher().await.run(table).await;
         let mut config = bed.config();

@@ -72,7 +72,7 @@ mod long {
     #[tokio::test]
     async fn the_slot_and_the_rules_are_known_after_the_claim_has_expired() {
         for lanes in [1, 2] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both(TABLE).await;
             let mut config = bed.config();
             config.set("kafka", "partitions", lanes);
@@ -118,7 +118,7 @@ mod long {
     #[tokio::test]
     async fn a_stream_starts_after_its_first_records_have_expired() {
         for lanes in [1, 2] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             bed.both(TABLE).await;
             let mut config = bed.config();
             config.set("kafka", "partitions", lanes);
@@ -136,7 +136,7 @@ mod long {
 
     #[tokio::test]
     async fn an_expired_stream_without_a_subscriber_restarts_by_its_hint() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         publisher.run("INSERT INTO t VALUES (1)").await;
@@ -172,8 +172,8 @@ mod long {
 
     #[tokio::test]
     async fn retention_threatens_only_the_stopped_readers_that_have_a_backlog() {
-        let bed = Bed::new().await;
-        let other = Bed::new().await;
+        let bed = Bed::new().await.bare();
+        let other = Bed::new().await.bare();
         bed.both(TABLE).await;
         other.subscriber().await.run(TABLE).await;
         let mut config = bed.config();

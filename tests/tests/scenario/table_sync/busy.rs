@@ -47,7 +47,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_that_changes_faster_than_its_replay_becomes_ready() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
             .await;
@@ -90,7 +90,7 @@ mod long {
 
     #[tokio::test]
     async fn parked_changes_are_folded() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, n int);
@@ -113,7 +113,7 @@ mod long {
 
     #[tokio::test]
     async fn a_missing_row_in_a_fold_or_a_large_transaction_marks_the_table() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, v text);

@@ -14,7 +14,7 @@ fn assert_says(outcome: Outcome, code: i32, text: &str) {
 
 #[tokio::test]
 async fn setup_refuses_a_copy_that_cannot_work_before_it_changes_anything() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     // Only pg_dump can create an operator.
     let schema = "CREATE OPERATOR <-> (function = int4mi, leftarg = int, rightarg = int);
@@ -83,7 +83,7 @@ mod long {
 
     #[tokio::test]
     async fn copies_are_requested_reported_and_awaited() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY);
              CREATE TABLE u (id int PRIMARY KEY) PARTITION BY LIST (id);

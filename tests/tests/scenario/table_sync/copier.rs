@@ -120,7 +120,7 @@ async fn copy_every_kind_of_table(bed: &Bed) {
 
 #[tokio::test]
 async fn a_copy_has_exactly_the_published_rows_and_columns() {
-    copy_every_kind_of_table(&Bed::new().await).await;
+    copy_every_kind_of_table(&Bed::new().await.bare()).await;
 }
 
 mod long {
@@ -147,13 +147,14 @@ mod long {
     #[tokio::test]
     async fn every_version_is_copied() {
         for version in soak::versions(&[14, 19], &[15, 16, 17]) {
-            copy_every_kind_of_table(&Bed::on(Stack::own(version, version).await).await).await;
+            copy_every_kind_of_table(&Bed::on(Stack::own(version, version).await).await.bare())
+                .await;
         }
     }
 
     #[tokio::test]
     async fn ddl_after_the_snapshot_or_a_kill_restarts_only_unfinished_tables() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let typed = ["relabeled", "shifted", "widened"];
         let plain = ["rewritten", "replaced", "readded", "root", "untouched"];
@@ -237,7 +238,7 @@ mod long {
 
     #[tokio::test]
     async fn ranges_outlast_timeouts_and_leave_kafka_once_every_subscriber_is_done() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         publisher.run(&(padded("large", 200_000) + SLOW)).await;
         let mut pipeline = bed
@@ -279,7 +280,7 @@ mod long {
 
     #[tokio::test]
     async fn a_missing_privilege_is_reported_and_its_hint_fixes_it() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, role) = (bed.publisher().await, &bed.name);
         publisher
             .run(&format!(

@@ -10,7 +10,7 @@ const SLOTS: &str = "SELECT count(*) FROM pg_replication_slots WHERE database = 
 /// The command sees what the stream does not carry, and nothing that it carries.
 #[tokio::test]
 async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE wide (id int PRIMARY KEY)")
         .await;
     let publisher = bed.publisher().await;
@@ -91,7 +91,7 @@ async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() 
 /// goes on from there.
 #[tokio::test]
 async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1), (2)").await;
@@ -156,7 +156,7 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
 /// What is left to do may wait for long: for Kafka, or for a lock as here.
 #[tokio::test]
 async fn a_setup_that_has_copied_ends_when_it_is_told_to() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let pipeline = bed.not_set_up(&bed.config());
     let folder = tempfile::TempDir::new().unwrap();
     let locked = folder.path().join("locked");

@@ -23,7 +23,7 @@ mod long {
 
     #[tokio::test]
     async fn only_tables_with_identical_portable_types_are_copied_in_binary() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let types = "CREATE TYPE phase AS ENUM ('new', 'payé'); CREATE TYPE kind AS (n int)";
         bed.publisher().await.run(types).await;
         let types = "CREATE TYPE phase AS ENUM ('new', 'payé'); CREATE TYPE kind AS ENUM ('(1)')";
@@ -100,7 +100,7 @@ mod long {
 
     #[tokio::test]
     async fn indexes_and_foreign_keys_are_built_together_and_resume_after_a_kill() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let subscriber = bed.subscriber().await;
         let schema = "CREATE TABLE a (id int PRIMARY KEY, v int, w int);
@@ -143,7 +143,7 @@ mod long {
 
     #[tokio::test]
     async fn foreign_keys_that_involve_partitions_are_validated_separately() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let schema = "CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
             CREATE TABLE leaf PARTITION OF p DEFAULT;
             CREATE TABLE c (id int PRIMARY KEY REFERENCES p, v int REFERENCES leaf);
@@ -186,7 +186,7 @@ mod long {
 
     #[tokio::test]
     async fn a_key_that_cannot_be_built_fails_the_copy_and_is_named_by_teardown() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = set_up_late_key(&bed, "--create-schema").await;
         bed.subscriber()
             .await
@@ -205,7 +205,7 @@ mod long {
     }
 
     async fn check_late_key(option: &str, migration: &str) {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = set_up_late_key(&bed, option).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let report = pipeline.run(&["check"]).await.expect(0).stdout;

@@ -13,7 +13,7 @@ const ERROR: &str = "column \"note\" has bytes that cannot be converted to UTF-8
 
 /// A SQL_ASCII publisher whose table `t` ends with an invalid row, after several chunks.
 async fn prepare(note_type: &str) -> Bed {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (name, server) = (&bed.name, &bed.stack.addresses.publisher_url);
     let server = Session::open(server).await;
     server.run(&format!("DROP DATABASE {name} (FORCE)")).await;

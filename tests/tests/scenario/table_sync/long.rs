@@ -20,7 +20,7 @@ const FILL_BULK: &str = "INSERT INTO bulk SELECT i, repeat('x', 1000)
 
 #[tokio::test]
 async fn a_new_consumer_resumes_by_chunk_and_a_new_producer_starts_again() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(BULK).await;
     publisher.run(FILL_BULK).await;
@@ -79,7 +79,7 @@ async fn kills_are_also_harmless_with_lanes_in_two_processes() {
 }
 
 async fn kills_under_load(partitions: u32, order: &str) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(&format!("{}; {BULK}", bank::SCHEMA)).await;
     bank::open(&publisher).await;
@@ -136,7 +136,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
 
 #[tokio::test]
 async fn a_transaction_prepared_before_the_snapshot_is_parked_at_its_commit() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both("CREATE TABLE t (n int)").await;
     let pipeline = bed
@@ -174,7 +174,7 @@ async fn a_transaction_prepared_before_the_snapshot_is_parked_at_its_commit() {
 
 #[tokio::test]
 async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(
         "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1);
@@ -211,7 +211,7 @@ async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
 
 #[tokio::test]
 async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both("CREATE TABLE late (n int); CREATE TABLE gone (n int); CREATE TABLE skipped (n int)")
         .await;
@@ -276,7 +276,7 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
 
 #[tokio::test]
 async fn a_two_way_table_is_copied_only_on_request_and_under_an_origin() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both("CREATE TABLE t (n int); CREATE TABLE late (n int)")
         .await;
@@ -314,7 +314,7 @@ async fn a_two_way_table_is_copied_only_on_request_and_under_an_origin() {
 
 #[tokio::test]
 async fn a_failed_copy_is_retried_and_deferred_ddl_outlasts_server_timeouts() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both("CREATE TABLE good (v text); CREATE TABLE filled (v text)")
         .await;

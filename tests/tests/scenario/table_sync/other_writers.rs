@@ -8,7 +8,7 @@ mod long {
 
     #[tokio::test]
     async fn an_automatic_copy_never_deletes_rows_of_other_writers() {
-        let (bed, other) = (Bed::new().await, Bed::new().await);
+        let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let tables = ["copied", "busy", "ruled", "merged", "filled"];
         for table in tables {
@@ -88,7 +88,7 @@ mod long {
 
     #[tokio::test]
     async fn parked_changes_follow_the_conflict_rules() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t REPLICA IDENTITY FULL;

@@ -57,7 +57,7 @@ async fn migrate_both(bed: &Bed, script: &str) {
 
 #[tokio::test]
 async fn an_automatic_copy_keeps_a_local_row_and_removes_the_publishers() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
     // The counts stay equal.
     let local = "UPDATE keyed SET id = 9 WHERE id = 4; INSERT INTO keyless VALUES (9, 9)";
@@ -86,7 +86,7 @@ mod long {
 
     #[tokio::test]
     async fn an_archive_gets_the_rows_that_are_purged_during_a_copy() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
         pipeline.producer.take().unwrap().terminate().await;
         let script = "DELETE FROM @ WHERE id = 1
@@ -121,7 +121,7 @@ mod long {
 
     #[tokio::test]
     async fn changes_stay_parked_while_a_new_key_would_select_archived_rows() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
         pipeline
             .consumer()
@@ -149,7 +149,7 @@ mod long {
 
     #[tokio::test]
     async fn a_kept_partition_that_misses_a_conversion_is_marked() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let schema = "CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
             CREATE TABLE early PARTITION OF t FOR VALUES IN (1);
             CREATE TABLE late PARTITION OF t FOR VALUES IN (2);
@@ -165,7 +165,7 @@ mod long {
 
     #[tokio::test]
     async fn an_archive_keeps_a_table_that_no_inventory_has_listed() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
         pipeline.producer.take().unwrap().terminate().await;
         let script = "CREATE TABLE brief (id int PRIMARY KEY); INSERT INTO brief VALUES (1)
@@ -178,7 +178,7 @@ mod long {
 
     #[tokio::test]
     async fn a_replica_follows_a_rewrite_of_its_key() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
         for script in [
             "ALTER TABLE @ ALTER id TYPE int USING id + 100; DELETE FROM @ WHERE n = 1",
@@ -193,7 +193,7 @@ mod long {
     #[tokio::test]
     async fn a_migration_that_would_lose_a_local_row_stops_until_a_resync() {
         for change in ["uuid USING gen_random_uuid()", "varchar(1)"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
             bed.subscriber()
                 .await
@@ -221,7 +221,7 @@ mod long {
     #[tokio::test]
     async fn a_lost_partition_takes_only_its_rows_from_an_unpartitioned_table() {
         for mode in ["replicate", "off"] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let schema = "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
                 CREATE TABLE low PARTITION OF t FOR VALUES FROM (MINVALUE) TO (3);
                 CREATE TABLE high PARTITION OF t FOR VALUES FROM (3) TO (9) PARTITION BY LIST (id);

@@ -6,7 +6,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(
         "CREATE TABLE known (id int PRIMARY KEY); CREATE TABLE made (id int PRIMARY KEY);

@@ -58,7 +58,7 @@ async fn restart(pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn a_truncate_stops_at_a_table_that_another_stream_fills() {
-    let (bed, other) = (Bed::new().await, Bed::new().await);
+    let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
     let subscriber = bed.subscriber().await;
     let create = "CREATE TABLE merged (id int PRIMARY KEY)";
     bed.both(&format!("{create}; CREATE TABLE own (id int)"))
@@ -88,7 +88,7 @@ async fn a_truncate_stops_at_a_table_that_another_stream_fills() {
 
 #[tokio::test]
 async fn a_stream_that_skips_a_table_does_not_share_it() {
-    let (bed, other) = (Bed::new().await, Bed::new().await);
+    let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
     let create = "CREATE TABLE t (id int PRIMARY KEY)";
     bed.both(&format!("{create}; INSERT INTO t VALUES (1)"))
         .await;
@@ -113,7 +113,7 @@ async fn a_stream_that_skips_a_table_does_not_share_it() {
 
 #[tokio::test]
 async fn a_resync_keeps_the_subscribers_own_values_in_a_table_without_a_key() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let subscriber = bed.subscriber().await;
     let create = "CREATE TABLE t (key int, v text);
                   INSERT INTO t VALUES (1, NULL), (1, NULL), (2, 'b')";
@@ -133,7 +133,7 @@ async fn a_resync_keeps_the_subscribers_own_values_in_a_table_without_a_key() {
 
 #[tokio::test]
 async fn a_table_that_is_published_in_part_is_not_reversed() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE people (id int PRIMARY KEY, card text);
          CREATE TABLE whole (id int PRIMARY KEY); CREATE TABLE orders (tenant int PRIMARY KEY)",
@@ -159,7 +159,7 @@ mod long {
 
     #[tokio::test]
     async fn a_drop_or_a_rename_stops_at_a_table_that_another_stream_fills() {
-        let (bed, other) = (Bed::new().await, Bed::new().await);
+        let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
         let subscriber = bed.subscriber().await;
         let create = "CREATE SCHEMA s; SET search_path = s;
             CREATE TYPE pair AS (x int, y int); CREATE TYPE mood AS ENUM ('ok');
@@ -201,8 +201,8 @@ mod long {
 
     #[tokio::test]
     async fn two_shards_create_the_same_table_in_turn_or_at_once() {
-        let bed = Bed::new().await;
-        let other = Bed::new().await;
+        let bed = Bed::new().await.bare();
+        let other = Bed::new().await.bare();
         let subscriber = bed.subscriber().await;
         let mut config = replicating(&other);
         config.text("subscriber", "url", &bed.subscriber_url);
@@ -262,7 +262,7 @@ mod long {
 
     #[tokio::test]
     async fn commands_keep_the_rows_tables_and_columns_of_another_stream() {
-        let (bed, other) = (Bed::new().await, Bed::new().await);
+        let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE merged (id int PRIMARY KEY); CREATE TABLE own (id int PRIMARY KEY)")
             .await;
@@ -308,7 +308,7 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_keeps_the_values_of_a_column_that_only_the_subscriber_has() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         for table in ["noted", "blank"] {
             (bed.both(&format!(
@@ -352,7 +352,7 @@ mod long {
 
     #[tokio::test]
     async fn a_filtered_stream_leaves_the_other_tenants_alone() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE TABLE orders (tenant int PRIMARY KEY, v text)")
             .await;
@@ -382,7 +382,7 @@ mod long {
 
     #[tokio::test]
     async fn a_drop_stops_at_a_local_table_or_partition() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id);
@@ -418,7 +418,7 @@ mod long {
 
     #[tokio::test]
     async fn a_truncate_does_not_cascade_to_the_table_of_a_subscription() {
-        let (bed, other) = (Bed::new().await, Bed::new().await);
+        let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
         let subscriber = bed.subscriber().await;
         bed.both("CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1)")
             .await;

@@ -7,7 +7,7 @@ use crate::ddl::commands::assert_has;
 
 #[tokio::test]
 async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE o (tenant int, id int, PRIMARY KEY (tenant, id))")
         .await;
     let publish = format!(
@@ -65,7 +65,7 @@ async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
 
 #[tokio::test]
 async fn a_copy_spares_the_stopped_stream_until_it_is_declared_the_original() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let pipeline = bed.set_up(&bed.config()).await;
     let copy = bed.with_copied_subscriber().await;
@@ -95,7 +95,7 @@ async fn a_copy_spares_the_stopped_stream_until_it_is_declared_the_original() {
 
 #[tokio::test]
 async fn a_promoted_stream_that_lost_its_slot_is_not_advised_to_resync() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let pipeline = bed.set_up(&bed.config()).await;
     pipeline.run(&["promote", "--force"]).await.expect(0);

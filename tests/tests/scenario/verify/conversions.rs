@@ -61,7 +61,7 @@ CREATE CAST (numeric AS text) WITH FUNCTION text_of;";
 
 #[tokio::test]
 async fn values_are_compared_and_repaired_without_casts_and_a_loss_is_a_difference() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(CASTS).await;
     for (number, (from, to, whole, _)) in TYPES.iter().enumerate() {
@@ -110,7 +110,7 @@ async fn values_are_compared_and_repaired_without_casts_and_a_loss_is_a_differen
 
 #[tokio::test]
 async fn a_repair_follows_the_rules_of_streaming_or_refuses() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     bed.both(
         "CREATE TABLE numbered (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, v text);

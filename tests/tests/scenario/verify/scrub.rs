@@ -70,7 +70,7 @@ async fn assert_longest_wait(pipeline: &Pipeline, subscriber: &Session, table: &
 
 #[tokio::test]
 async fn a_difference_is_remembered_until_it_is_repaired() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     bed.publisher()
         .await
@@ -105,7 +105,7 @@ async fn a_difference_is_remembered_until_it_is_repaired() {
 
 #[tokio::test]
 async fn intended_differences_are_named_and_others_are_marked() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let subscriber = bed.subscriber().await;
     for table in [
@@ -200,7 +200,7 @@ async fn intended_differences_are_named_and_others_are_marked() {
 
 #[tokio::test]
 async fn mark_synced_accepts_only_the_rows_that_differ_when_it_runs() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let subscriber = bed.subscriber().await;
     let change = "UPDATE t SET v = 1 WHERE id = 1";
     // Each table's name, its damage before the command, and what follows it.
@@ -273,7 +273,7 @@ async fn a_pass_reads_each_page_about_once_whatever_the_key() {
 
 #[tokio::test]
 async fn the_scrub_resumes_after_a_restart_and_rests_after_a_stored_cutover() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 50000)")
         .await;
     let mut config = bed.config();
@@ -339,7 +339,7 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_stored_cutover() {
 
 #[tokio::test]
 async fn the_scrub_does_not_make_an_idle_stream_write_more_heartbeats() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(
         "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 200000)",
     )

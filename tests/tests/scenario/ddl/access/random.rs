@@ -26,7 +26,7 @@ mod long {
     /// If `is_complete`, the subscriber has and trusts every role, so it must refuse nothing.
     async fn check(seed: u64, is_complete: bool) {
         let seed = std::env::var("WALBRAID_SEED").map_or(seed, |text| text.parse().unwrap());
-        let (bed, mut random) = (Bed::new().await, StdRng::seed_from_u64(seed));
+        let (bed, mut random) = (Bed::new().await.bare(), StdRng::seed_from_u64(seed));
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let roles = create_roles(&bed, ["a", "b", "owner"]).await;
         let (absent, mut config) = (format!("{}_absent", bed.name), granting(&bed));

@@ -73,7 +73,7 @@ mod long {
 
     #[tokio::test]
     async fn a_command_reads_no_more_among_many_tables_schemas_and_partitions() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let _pipeline = bed.set_up(&replicating(&bed)).await;
         let publisher = bed.publisher().await;
@@ -91,7 +91,7 @@ mod long {
     /// The capture's other functions inherit the setting from these.
     #[tokio::test]
     async fn every_entry_point_of_the_capture_turns_off_jit() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let _pipeline = bed.set_up(&replicating(&bed)).await;
         let select = "SELECT ARRAY(SELECT proname FROM pg_proc
@@ -103,7 +103,7 @@ mod long {
     /// A frozen row keeps its xmin, so that can have any distance from the current transaction's.
     #[tokio::test]
     async fn only_the_transaction_and_its_savepoints_count_as_own_writers() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLES).await;
         let _pipeline = bed.set_up(&replicating(&bed)).await;
         for (session, schema) in [

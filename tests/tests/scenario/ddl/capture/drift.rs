@@ -55,7 +55,7 @@ async fn wait_for_metric(address: SocketAddr, expected: usize) {
 
 #[tokio::test]
 async fn changes_by_hand_are_drift_until_they_are_repaired_or_accepted() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (role, subscriber) = (&bed.name, bed.subscriber().await);
     bed.both(&format!(
         "{TABLE}; ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (a > 0);
@@ -110,7 +110,7 @@ async fn changes_by_hand_are_drift_until_they_are_repaired_or_accepted() {
 
 #[tokio::test]
 async fn a_comparison_that_waits_for_one_view_holds_no_table_of_another() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both(&format!(
         "{TABLE}; CREATE VIEW first AS SELECT a FROM t; CREATE VIEW second AS SELECT 1"
     ))
@@ -150,7 +150,7 @@ mod long {
 
     #[tokio::test]
     async fn tuning_and_uncompared_objects_are_notes_and_a_report_explains_what_it_needs() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let view = "CREATE MATERIALIZED VIEW m AS SELECT 1 AS one";
         bed.both(&format!("{TABLE}; CREATE INDEX t_a ON t (a); {view}"))
             .await;
@@ -198,7 +198,7 @@ mod long {
 
     #[tokio::test]
     async fn check_warns_if_spellings_cannot_be_compared() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (name, subscriber) = (&bed.name, bed.subscriber().await);
         let pipeline = bed.not_set_up(&replicating(&bed));
         let restricted = format!(
@@ -214,7 +214,7 @@ mod long {
 
     #[tokio::test]
     async fn an_unseen_change_is_drift_and_one_in_flight_is_not() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(TABLE).await;
         let mut pipeline = bed.pipeline_with(&watching(&bed)).await;
         pipeline.consumer().expect_in_log(event("schema_drift"));
@@ -243,7 +243,7 @@ mod long {
 
     #[tokio::test]
     async fn drift_shows_although_the_consumer_cannot_reach_the_publisher() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let open = "CREATE TABLE u (id int PRIMARY KEY); GRANT SELECT ON u TO PUBLIC";
         bed.both(&format!("{TABLE}; {open}")).await;
         let mut pipeline = bed.set_up(&watching(&bed)).await;
@@ -284,7 +284,7 @@ mod long {
 
     #[tokio::test]
     async fn the_comparison_gives_way_to_a_migration() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(&format!(
             "{TABLE}; CREATE VIEW first AS SELECT a FROM t; CREATE VIEW second AS SELECT 1;
              CREATE OR REPLACE VIEW first AS SELECT a FROM t, second"
@@ -316,7 +316,7 @@ mod long {
 
     #[tokio::test]
     async fn a_repaired_unseen_change_ends_while_other_drift_remains() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let stored = "CREATE TYPE pair AS (x int); CREATE TABLE u (id int PRIMARY KEY, p pair[])";
         bed.both(&format!("{TABLE}; {stored}")).await;
         let mut pipeline = bed.pipeline_with(&watching(&bed)).await;

@@ -376,7 +376,7 @@ async fn a_restart_skips_the_heartbeats_of_an_idle_lane_but_not_its_next_transac
 
 #[tokio::test]
 async fn sixteen_lanes_survive_crashes_of_a_subscriber_with_default_limits() {
-    let bed = Bed::on(Stack::own(18, 18).await).await;
+    let bed = Bed::on(Stack::own(18, 18).await).await.bare();
     bed.both(bank::SCHEMA).await;
     for setting in [
         "max_active_replication_origins = 10",

@@ -63,7 +63,7 @@ impl Load {
 
 impl Tenants {
     pub(super) async fn start(partitions: u32) -> Self {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let publisher = bed.publisher().await;
         let has_two_phase = "SELECT current_setting('server_version_num')::int >= 150000";

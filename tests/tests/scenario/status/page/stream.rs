@@ -34,7 +34,7 @@ async fn wait_for_verdict(config: &Path, words: &str) -> String {
 
 #[tokio::test]
 async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1), (2)").await;
@@ -108,7 +108,7 @@ mod long {
 
     #[tokio::test]
     async fn the_page_fits_150_long_names_and_outlives_a_stop() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let schema = "s".repeat(63);
         let table = |number: u32| format!("{schema}.{}{number:03}", "t".repeat(60));
         let hostile = "\"<img src=x onerror=alert(1)>\"";
@@ -178,7 +178,7 @@ mod long {
 
     #[tokio::test]
     async fn the_page_says_what_it_cannot_reach_and_visitors_cause_no_queries() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let url = reqwest::Url::parse(&bed.subscriber_url).unwrap();
         let proxy = Proxy::to(&format!(

@@ -17,7 +17,7 @@ mod long {
 
     #[tokio::test]
     async fn a_partition_that_only_the_subscriber_has_loses_no_replicated_row() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let local = "CREATE TABLE flat (id int PRIMARY KEY) PARTITION BY RANGE (id);
             CREATE TABLE own PARTITION OF flat DEFAULT;
             CREATE TABLE split (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -41,7 +41,7 @@ mod long {
 
     #[tokio::test]
     async fn an_archive_survives_a_manual_migration() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &configure_copies(&bed), ARCHIVE, TABLES).await;
         let script = "DELETE FROM @ WHERE id < 3
             ALTER TABLE @ ADD token float8 DEFAULT random(), ALTER id TYPE bigint";

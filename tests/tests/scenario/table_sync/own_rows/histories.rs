@@ -117,7 +117,7 @@ mod long {
     async fn play(seed: u64, is_archive: bool) {
         eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut options = format!("{VIA_ROOT} = {}", random.random_bool(0.5));
         options += ", publish_generated_columns = stored";
         let mut steps = STEPS.to_vec();

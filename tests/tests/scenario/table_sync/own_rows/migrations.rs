@@ -7,7 +7,7 @@ use crate::table_sync::own_rows::{VIA_ROOT, follow};
 
 #[tokio::test]
 async fn a_new_serial_key_names_the_same_rows_in_another_physical_order() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let schema = "CREATE TABLE visits (page int); ALTER TABLE visits REPLICA IDENTITY FULL;
         INSERT INTO visits SELECT generate_series(1, 9)";
     let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, schema).await;
@@ -50,7 +50,7 @@ mod long {
             "ALTER TYPE state RENAME VALUE 'open' TO 'draft'; ALTER TYPE state ADD VALUE 'open'",
             "TRUNCATE early",
         ] {
-            let bed = Bed::new().await;
+            let bed = Bed::new().await.bare();
             let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TASKS).await;
             let script = format!(
                 "{cause}
@@ -67,7 +67,7 @@ mod long {
 
     #[tokio::test]
     async fn a_local_row_that_violates_a_new_constraint_does_not_stop_the_stream() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
         let subscriber = bed.subscriber().await;
         subscriber.run("INSERT INTO keyed VALUES (9, -9)").await;
@@ -90,7 +90,7 @@ mod long {
 
     #[tokio::test]
     async fn a_constraint_that_has_failed_is_checked_again_after_a_copy() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
         let local = "INSERT INTO keyed VALUES (9, -9)";
         bed.subscriber().await.run(local).await;
@@ -109,7 +109,7 @@ mod long {
 
     #[tokio::test]
     async fn equal_numbers_of_rows_do_not_let_a_migration_remove_a_local_row() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
         let local = "INSERT INTO keyed VALUES (9, 99); DELETE FROM keyed WHERE id = 4";
         bed.subscriber().await.run(local).await;
@@ -121,7 +121,7 @@ mod long {
 
     #[tokio::test]
     async fn an_archive_keeps_rows_that_come_and_go_between_migrations() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let options = format!("{ARCHIVE}, publish_generated_columns = stored");
         let mut pipeline = follow(&bed, &replicating(&bed), &options, TABLES).await;
         let publisher = bed.publisher().await;
@@ -159,7 +159,7 @@ mod long {
 
     #[tokio::test]
     async fn the_first_remedy_for_a_reused_key_keeps_the_archived_row() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
         let reuse = "DELETE FROM keyed WHERE id = 1; INSERT INTO keyed VALUES (1, 10)";
         bed.publisher().await.run(reuse).await;
@@ -176,7 +176,7 @@ mod long {
 
     #[tokio::test]
     async fn a_kept_partition_follows_a_dropped_default_and_a_new_type() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TASKS).await;
         let script = "ALTER TABLE tasks ADD token float8 DEFAULT random()
             INSERT INTO tasks VALUES (8, 0)

@@ -54,7 +54,7 @@ const CASES: [[&str; 3]; 20] = [
 
 #[tokio::test]
 async fn only_a_truncate_of_a_partition_removes_its_local_rows() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let fill = |text: &str, at: usize| text.replace('@', &format!("t{at}"));
     let tables = CASES.iter().enumerate();

@@ -61,7 +61,7 @@ mod long {
     async fn play(seed: u64) {
         eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let publisher = bed.publisher().await;
         let mut schema = String::new();
         for (table, statements) in PUBLISHED {

@@ -122,7 +122,7 @@ async fn await_marks_under_lag(subscriber: &Session, count: usize) {
 }
 
 async fn play_seeds(is_lagging: bool) {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.bare();
     let publisher = bed.publisher().await;
     let subscriber = bed.subscriber().await;
     for (table, key_type, rest, rows) in TABLES {

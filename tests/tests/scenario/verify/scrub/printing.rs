@@ -20,7 +20,9 @@ CREATE TABLE by_document (a jsonb PRIMARY KEY, v int);
 CREATE TABLE undamaged (id int PRIMARY KEY)";
 
 async fn compare_versions(publisher_version: u32, subscriber_version: u32) {
-    let bed = Bed::on(Stack::own(publisher_version, subscriber_version).await).await;
+    let bed = Bed::on(Stack::own(publisher_version, subscriber_version).await)
+        .await
+        .bare();
     let admin = Session::open(&bed.stack.addresses.publisher_url).await;
     let name = &bed.name;
     admin.run(&format!("DROP DATABASE {name}")).await;

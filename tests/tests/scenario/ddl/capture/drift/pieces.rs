@@ -23,7 +23,7 @@ mod long {
 
     #[tokio::test]
     async fn pieces_find_what_a_whole_comparison_finds_and_skip_what_is_unchanged() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         bed.both(SCHEMA).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let tables = String::from_iter((10..=40).map(|number| format!("t{number}, ")));
@@ -70,7 +70,7 @@ mod long {
 
     #[tokio::test]
     async fn reports_and_rows_go_with_their_object_and_not_before() {
-        let bed = Bed::new().await;
+        let bed = Bed::new().await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut pipeline = bed.pipeline_with(&watching(&bed)).await;
         pipeline.consumer().expect_in_log(event("schema_drift"));
