@@ -15,7 +15,7 @@ from pathlib import Path
 from . import layout, packages
 from .report import Failure, say
 
-POSTGRES = {14: "14.20.0", 15: "15.15.0", 16: "16.11.0", 17: "17.7.0", 18: "18.1.0", 19: "19.0.0"}
+POSTGRES = {14: "14.25.0", 15: "15.20.0", 16: "16.16.0", 17: "17.12.0", 18: "18.7.0", 19: "19.0.0"}
 DEFAULT_POSTGRES = 18
 KAFKA = "4.4.0"
 LOG4J = "2.25.2"
