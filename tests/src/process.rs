@@ -52,6 +52,15 @@ fn command(config: &Path, arguments: &[&str]) -> Command {
 }
 
 fn command_of(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
+    let mut command = command_without_settings(binary, arguments);
+    // With the variable, hints name their commands without the path.
+    command.arg("--config").arg(config);
+    command.env("WALBRAID_CONFIG", config);
+    command
+}
+
+/// A command that has neither a configuration file nor a variable with a key.
+pub fn command_without_settings(binary: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(binary);
     // A variable of the harness or of a shell would be taken for a key of the configuration.
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("WALBRAID_")) {
@@ -59,10 +68,6 @@ fn command_of(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
     }
     command
         .args(arguments)
-        .arg("--config")
-        .arg(config)
-        // Hints then name their commands without the path.
-        .env("WALBRAID_CONFIG", config)
         // Otherwise the lines of many copies, and those of long reports, would only be counted.
         .env("WALBRAID_LOG", "info")
         .stdin(Stdio::null())
@@ -79,6 +84,11 @@ pub async fn run(config: &Path, arguments: &[&str]) -> Outcome {
 pub async fn run_under(variables: &[(&str, &str)], config: &Path, arguments: &[&str]) -> Outcome {
     let mut command = command(config, arguments);
     command.envs(variables.iter().copied());
+    run_command(command, arguments).await
+}
+
+/// Runs a prepared command, which has these arguments, to its end.
+pub async fn run_command(mut command: Command, arguments: &[&str]) -> Outcome {
     // A command with a timeout of its own gets that long.
     let mut after = arguments.iter().skip_while(|one| **one != "--timeout");
     let own = after.nth(1).and_then(|seconds| seconds.parse().ok());
@@ -123,7 +133,11 @@ impl Process {
 
     /// Starts the command with another build of walbraid.
     pub fn start_binary(binary: &Path, config: &Path, arguments: &[&str]) -> Self {
-        let mut command = command_of(binary, config, arguments);
+        Self::start_command(command_of(binary, config, arguments), arguments)
+    }
+
+    /// Starts a prepared command, which has these arguments.
+    pub fn start_command(mut command: Command, arguments: &[&str]) -> Self {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         Self::spawn(command, arguments)
     }
