@@ -59,9 +59,13 @@ impl Client {
         }
     }
 
-    /// The dump of a database, without the lines that differ between two dumps of it.
+    /// The dump of a database, without what differs between two dumps of equal ones. A pg_dump
+    /// that is older than its server prints the server's version number of each column.
     pub async fn dump(&self, url: &str, options: &str) -> String {
-        let script = format!(r#"pg_dump {options} "$URL" | grep -vE '^(\\(un)?restrict|--|$)'"#);
+        let script = format!(
+            r#"pg_dump {options} "$URL" | sed -E 's/, pg_attver=[0-9]+|pg_attver=[0-9]+, //' |
+               grep -vE '^(\\(un)?restrict|--|$)|SET \(pg_attver='"#
+        );
         self.shell(&script, &[("URL", url)]).await.expect(0).stdout
     }
 }
