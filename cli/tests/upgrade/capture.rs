@@ -3,7 +3,7 @@
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 
-use crate::{Release, V0_2, V0_3, V0_4, V0_5, V0_6};
+use crate::{Release, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7};
 
 /// Turns on the replication of schema changes and sequences.
 pub(crate) fn replicate_ddl_and_sequences(config: &mut Config) -> &mut Config {
@@ -66,4 +66,9 @@ async fn schema_changes_are_replicated_through_the_capture_of_d515e7d3_and_after
 #[tokio::test]
 async fn schema_changes_are_replicated_through_the_capture_of_a6007976_and_after_setup() {
     replicate_before_and_after_setup(V0_6).await;
+}
+
+#[tokio::test]
+async fn schema_changes_are_replicated_through_the_capture_of_275332f5_and_after_setup() {
+    replicate_before_and_after_setup(V0_7).await;
 }

@@ -21,6 +21,9 @@ const TRIGGER: &str = "
     CREATE TRIGGER audit BEFORE INSERT ON audited FOR EACH ROW EXECUTE FUNCTION audit();
     ALTER TABLE audited ENABLE ALWAYS TRIGGER audit";
 
+/// The changelog announces the removal of this key.
+const REMOVED_KEY: &str = "consumer.resolver";
+
 fn released_lines(list: &str) -> Vec<String> {
     LAST_RELEASE.read(list).lines().map(str::to_owned).collect()
 }
@@ -75,8 +78,6 @@ async fn released_flags_keep_their_defaults() {
             }
         }
     }
-    // Since 0.7.0, a stream covers the whole database.
-    assert!(defaults.insert("init --schema public".to_owned()));
     assert_offered(LAST_RELEASE, "flag-defaults.txt", &defaults);
 }
 
@@ -104,42 +105,7 @@ fn released_configuration_keys_keep_their_defaults() {
     };
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     let mut defaults: BTreeSet<String> = rows.map(key_and_default).collect();
-    let changelog = std::fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
-    for (key, released) in [
-        ("publisher.on_switch", "read_only"),
-        ("publisher.streaming", "off"),
-        ("publisher.failover", "false"),
-        ("publisher.keyless_tables", "none"),
-        ("kafka.retention_ms", "-1"),
-        ("snapshot.mode", "never"),
-        ("ddl.mode", "off"),
-        ("ddl.grants", "report"),
-        ("sequences.mode", "off"),
-        ("consumer.scrub_percent", "0"),
-        ("consumer.on_error", "exit"),
-        ("export.on_error", "exit"),
-        ("export.on_rewrite", "mark"),
-        ("export.positions", "commit"),
-        ("export.whole_rows", "none"),
-    ] {
-        assert!(
-            changelog.contains(&format!("`{key}")),
-            "{key} has no upgrade step"
-        );
-        assert!(
-            defaults.insert(format!("{key} {released}")),
-            "{key} is unchanged"
-        );
-    }
-    for name in [
-        "stream",
-        "publisher.publication",
-        "publisher.slot",
-        "kafka.topic",
-    ] {
-        assert!(defaults.contains(&format!("{name} derived")));
-        defaults.insert(format!("{name} required"));
-    }
+    defaults.insert(format!("{REMOVED_KEY} true"));
     assert_offered(LAST_RELEASE, "key-defaults.txt", &defaults);
 }
 
@@ -148,7 +114,8 @@ async fn released_configuration_keys_are_accepted() {
     let bed = Bed::new().await.bare();
     let config = bed.write(&bed.config(), "walbraid");
     let not_set_up = i32::from(StopKind::NotSetUp.exit_code());
-    for line in released_lines("keys.txt") {
+    let is_kept = |line: &String| !line.starts_with(&format!("{REMOVED_KEY}="));
+    for line in released_lines("keys.txt").into_iter().filter(is_kept) {
         let line = line.replace("PUBLISHER_URL", &bed.publisher_url);
         let settings = line.split(' ').flat_map(|setting| ["--set", setting]);
         let arguments: Vec<&str> = ["explain"].into_iter().chain(settings).collect();
@@ -234,9 +201,6 @@ async fn released_json_fields_metrics_and_routes_are_served() {
     pipeline.catch_up().await;
     let mut served = metrics(pipeline.producer()).await;
     served.extend(metrics(pipeline.consumer()).await);
-    // The changelog announces the removal of these.
-    let is_removed = |line: &String| line.starts_with("walbraid_consumer_old_values_");
-    served.extend(released_lines("metrics.txt").into_iter().filter(is_removed));
     assert_offered(LAST_RELEASE, "metrics.txt", &served);
     pipeline.terminate().await;
 }

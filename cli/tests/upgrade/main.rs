@@ -39,8 +39,9 @@ const V0_3: Release = Release("0.3.0");
 const V0_4: Release = Release("0.4.0");
 const V0_5: Release = Release("0.5.0");
 const V0_6: Release = Release("0.6.0");
+const V0_7: Release = Release("0.7.0");
 /// Only the newest release has lists of its commands, keys, fields and metrics.
-const LAST_RELEASE: Release = V0_6;
+const LAST_RELEASE: Release = V0_7;
 
 impl Release {
     fn locate(self, name: &str) -> PathBuf {

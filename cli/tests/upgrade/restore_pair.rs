@@ -11,10 +11,10 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::session::{Session, with_database};
 use walbraid_tests::stack::Stack;
 
-use crate::Release;
 use crate::restore::{
     find_topic_id, keep_former_defaults, register_schema, side_topic, write_records,
 };
+use crate::{Release, V0_4, V0_5, V0_6};
 
 /// The names of the replication origins contain the OID.
 const CREATE_DATABASE: &str = "CREATE DATABASE released OID 50000 STRATEGY FILE_COPY";
@@ -112,10 +112,14 @@ impl RestoredPair {
         let write = |name: &str, text: &str| std::fs::write(self.folder.join(name), text).unwrap();
         write("pooler", POOLER);
         write("pooler.log", "");
+        let is_from = |release: Release| self.fixture.0.starts_with(release.0);
+        let has_former_defaults = [V0_4, V0_5, V0_6].into_iter().any(is_from);
         for entry in std::fs::read_dir(self.fixture.locate("")).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
-            if name.ends_with(".toml") {
+            if name.ends_with(".toml") && has_former_defaults {
                 write(&name, &keep_former_defaults(&self.read(&name)));
+            } else if name.ends_with(".toml") {
+                write(&name, &self.read(&name));
             }
         }
     }

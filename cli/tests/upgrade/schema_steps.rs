@@ -4,7 +4,7 @@
 
 use walbraid_subscriber::store::schema::STEPS;
 
-use crate::{V0_1_SCHEMA_4, V0_2, V0_3, V0_4, V0_5, V0_6};
+use crate::{V0_1_SCHEMA_4, V0_2, V0_3, V0_4, V0_5, V0_6, V0_7};
 
 /// 64-bit FNV-1a, which does not depend on the code under test.
 fn checksum(text: &str) -> u64 {
@@ -22,6 +22,7 @@ fn released_schema_steps_never_change_in_place() {
         (V0_4, 6),
         (V0_5, 7),
         (V0_6, 8),
+        (V0_7, 9),
     ] {
         let pinned = release.read("schema-steps.txt");
         let pinned = Vec::from_iter(pinned.lines());
@@ -32,8 +33,8 @@ fn released_schema_steps_never_change_in_place() {
                 format!("{version} {} {:016x}", step.len(), checksum(step)),
                 pinned,
                 "the SQL of version {version} of the walbraid schema is released and must not \
-                 change, not even in a comment. Restore it, and make the change in version 9, with \
-                 a migration from version 8."
+                 change, not even in a comment. Restore it, and make the change in version 10, with \
+                 a migration from version 9."
             );
         }
     }

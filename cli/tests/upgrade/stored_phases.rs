@@ -34,6 +34,26 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    async fn released_exclusions_still_hide_what_was_renamed() {
+        assert_as_released(Release("0.7.0/excluded")).await;
+    }
+
+    #[tokio::test]
+    async fn the_released_masks_of_a_lone_export_still_hide_what_was_renamed() {
+        assert_as_released(Release("0.7.0/masked")).await;
+    }
+
+    #[tokio::test]
+    async fn released_views_stay_set_aside_and_the_released_function_restores_others() {
+        assert_as_released(Release("0.7.0/set_aside")).await;
+    }
+
+    #[tokio::test]
+    async fn a_released_rehearsal_counts_for_the_cutover() {
+        assert_as_released(Release("0.7.0/rehearsed")).await;
+    }
+
+    #[tokio::test]
     async fn a_released_export_continues_its_held_table_with_the_stored_lsns_of_changes() {
         assert_as_released(Release("0.6.0/held")).await;
     }
