@@ -1,4 +1,4 @@
-"""The servers' binaries: fetched once with Maven into the user's cache, by name and version.
+"""The servers' binaries: fetched once, mostly with Maven, into the user's cache, by name and version.
 
 A folder of the cache is complete or not there: it is filled under another name and then renamed.
 One lock on the cache keeps two stacks from fetching the same thing twice.
@@ -27,6 +27,7 @@ FLINK_KAFKA = "5.0.0-2.2"
 JDBC = {"org.postgresql:postgresql": "42.7.15", "com.zaxxer:HikariCP": "7.1.0",
         "org.slf4j:slf4j-api": "2.0.20"}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64v8"}
+_TEMURIN = "https://api.adoptium.net/v3/binary/latest/{}/ga/linux/{}/jdk/hotspot/normal/eclipse"
 
 
 def postgres(major):
@@ -59,6 +60,11 @@ def flink() -> Path:
 def jdbc() -> Path:
     """The jars of PostgreSQL's JDBC driver and of HikariCP."""
     return _once(f"jdbc-{'-'.join(JDBC.values())}", _fetch_jdbc)
+
+
+def temurin(major: int) -> Path:
+    """Adoptium's latest JDK of that version."""
+    return _once(f"temurin-{major}", _fetch_temurin, major)
 
 
 def everything():
@@ -159,6 +165,18 @@ def _fetch_flink(folder: Path) -> None:
 def _fetch_jdbc(folder: Path) -> None:
     for name, version in JDBC.items():
         _copy(f"{name}:{version}", folder)
+
+
+def _fetch_temurin(folder: Path, major: int) -> None:
+    packages.require(packages.RUST)
+    archive = folder / "jdk.tar.gz"
+    url = _TEMURIN.format(major, platform.machine().replace("x86_64", "x64"))
+    for command in (["curl", "--proto", "=https", "-sSfL", "-o", str(archive), url],
+                    ["tar", "-xf", str(archive), "-C", str(folder), "--strip-components=1"]):
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            raise Failure(f"{' '.join(command)} failed:\n{result.stderr[-2000:]}")
+    archive.unlink()
 
 
 def _fetch_registry(folder):

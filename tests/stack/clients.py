@@ -8,22 +8,14 @@ distribution's, and the caller must use servers of that version. With MAJOR, the
 part of a whole installation, of that version if possible.
 """
 
-import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
-from . import binaries, conda, layout, packages
+from . import binaries, conda, layout, packages, runtimes
 from .report import Failure, say
 
 DEBIAN = Path("/usr/lib/postgresql")
-
-
-def _major(program: Path) -> int:
-    result = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
-    number = re.search(r"\d+", result.stdout)
-    return int(number[0]) if number else 0
 
 
 def _fetch(major: int) -> list[Path]:
@@ -39,7 +31,8 @@ def _newest(name: str, *folders: Path) -> tuple[int, Path]:
     paths = [*(one / "bin" / name for one in folders), *DEBIAN.glob(f"*/bin/{name}")]
     if found := shutil.which(name):
         paths.append(Path(found))
-    return max(((_major(path), path) for path in paths if path.exists()), default=(0, Path(name)))
+    return max(((runtimes.read_major(path), path) for path in paths if path.exists()),
+               default=(0, Path(name)))
 
 
 def find(name: str) -> tuple[int, Path]:

@@ -12,7 +12,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
-from . import binaries, ports, processes, service
+from . import binaries, ports, processes, runtimes, service
 from .layout import Stack
 
 READY_S = 180
@@ -75,7 +75,7 @@ def start(node: Stack, brokers: str, registry: str, purpose: str) -> str:
     converters = (AVRO.format(side=side, registry=registry) for side in ("key", "value"))
     properties.write_text(worker + "".join(converters))
     command = [
-        "java", *JVM_OPTIONS[purpose], "-Duser.timezone=UTC", "-Dfile.encoding=UTF-8",
+        runtimes.find_java() / "java", *JVM_OPTIONS[purpose], "-Duser.timezone=UTC",
         f"-Dlog4j2.configurationFile={logging}", "-cp", f"{folder}/libs/*",
         "org.apache.kafka.connect.cli.ConnectStandalone", properties,
     ]

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from . import (binaries, certificates, etcd, haproxy, kafka, layout, packages, patroni, ports,
-               postgres, processes, prometheus, registry)
+               postgres, processes, prometheus, registry, runtimes)
 from .report import Failure, say
 
 _MODULES = {"publisher": postgres, "subscriber": postgres, "kafka": kafka, "registry": registry,
@@ -34,6 +34,7 @@ def up(stack, versions, names=layout.SERVERS):
         for major in sorted(set(stack.versions.values())):
             binaries.postgres(major)
         for name in set(names) & {"kafka", "registry"}:
+            runtimes.find_java()
             getattr(binaries, name)()
         _side_by_side(stack, _start, names)
         (stack.directory / "env").write_text(exports(stack), encoding="utf-8")
@@ -49,6 +50,7 @@ def up_site(stack):
         packages.require(packages.SITE)
         stack.make_home(postgres.system_user().uid)
         patroni.find_programs()
+        runtimes.find_java()
         binaries.kafka()
         binaries.registry()
         _side_by_side(stack, _start, stack.servers)

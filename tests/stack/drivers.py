@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from . import binaries, conda, layout, packages, processes, service, tools
+from . import binaries, conda, layout, processes, runtimes, service, tools
 from .report import Failure
 
 SOURCES = tools.ROOT / "tests" / "drivers"
@@ -41,26 +41,26 @@ def run_step(command: list[str]) -> None:
 
 def lint_programs() -> None:
     """Checks the Go and Java programs, for `.ci/lint-scripts`."""
-    packages.require(packages.JAVA_COMPILER)
     run_step([find_go(), "vet"])
     with tempfile.TemporaryDirectory() as classes:
-        run_step(["javac", "-Xlint:all", "-Werror", "-d", classes,
+        run_step([str(runtimes.find_java() / "javac"), "-Xlint:all", "-Werror", "-d", classes,
                   "-cp", f"{binaries.jdbc()}/*", "Receipts.java"])
 
 
 def install_programs() -> list[list[str]]:
     """Returns the command of each program."""
     folder = layout.cache() / f"drivers-{NODE_DRIVER}"
-    with layout.held(layout.cache() / "lock"):
-        packages.require(packages.JAVA_COMPILER + packages.NODE)
+    node = runtimes.find_node()
     run_step([find_go(), "build", "-o", f"{folder}/receipts"])
     if not (folder / "package-lock.json").exists():
-        run_step(["npm", "install", "--no-audit", "--prefix", str(folder), NODE_DRIVER])
+        run_step(["env", f"PATH={node}:{os.environ['PATH']}", "npm", "install", "--no-audit",
+                  "--prefix", str(folder), NODE_DRIVER])
     return [
         [f"{folder}/receipts"],
-        ["java", *processes.SHORT_LIVED_JVM, "-cp", f"{binaries.jdbc()}/*", "Receipts.java"],
+        [str(runtimes.find_java() / "java"), *processes.SHORT_LIVED_JVM,
+         "-cp", f"{binaries.jdbc()}/*", "Receipts.java"],
         [str(tools.prepare("sqlalchemy", folder)), "receipts.py"],
-        ["env", f"NODE_PATH={folder}/node_modules", "node", "receipts.cjs"],
+        ["env", f"NODE_PATH={folder}/node_modules", f"{node}/node", "receipts.cjs"],
     ]
 
 

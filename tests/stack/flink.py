@@ -7,16 +7,15 @@ import os
 import sys
 from pathlib import Path
 
-from . import binaries, layout, packages, processes
+from . import binaries, processes, runtimes
 
 
 def main() -> None:
     folder = binaries.flink()
-    with layout.held(layout.cache() / "lock"):
-        packages.require(packages.JAVA_COMPILER)
-    os.execvp("java", [
-        "java", "-Xmx768m", *processes.SHORT_LIVED_JVM, "-Duser.timezone=UTC",
-        "-Dfile.encoding=UTF-8", f"-Djava.io.tmpdir={sys.argv[1]}", "-cp", f"{folder}/libs/*",
+    java = str(runtimes.find_java() / "java")
+    os.execv(java, [
+        java, "-Xmx768m", *processes.SHORT_LIVED_JVM, "-Duser.timezone=UTC",
+        f"-Djava.io.tmpdir={sys.argv[1]}", "-cp", f"{folder}/libs/*",
         str(Path(__file__).with_name("FlinkSql.java")),
     ])
 

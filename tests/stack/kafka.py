@@ -13,7 +13,7 @@ import struct
 import subprocess
 import uuid
 
-from . import binaries, layout, processes
+from . import binaries, layout, processes, runtimes
 from .report import Failure
 
 READY_S = 180
@@ -98,7 +98,7 @@ def _is_for_tests() -> bool:
 
 def _java(stack, name, *arguments):
     logging = stack.home / f"{name}-log4j2.yaml"
-    return ["java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
+    return [str(runtimes.find_java() / "java"), f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
             *(TEST_JVM if _is_for_tests() else ()),
             f"-Dlog4j2.configurationFile={logging}",
             "-cp", f"{binaries.kafka()}/libs/*:{stack.home / CLASSES}", *arguments]

@@ -10,7 +10,7 @@ import signal
 import sys
 from pathlib import Path
 
-from . import binaries, connect, processes, service
+from . import binaries, connect, processes, runtimes, service
 from .layout import Stack
 
 NAME = "mirror"
@@ -41,9 +41,9 @@ def main() -> None:
     properties = node.home / "mirror.properties"
     properties.write_text(sys.argv[2] + SINGLE_BROKER, encoding="ascii")
     command = [
-        "java", *connect.JVM_OPTIONS["test"], f"-Dlog4j2.configurationFile={logging}",
-        "-cp", f"{binaries.mirror()}/libs/*", "org.apache.kafka.connect.mirror.MirrorMaker",
-        str(properties),
+        runtimes.find_java() / "java", *connect.JVM_OPTIONS["test"],
+        f"-Dlog4j2.configurationFile={logging}", "-cp", f"{binaries.mirror()}/libs/*",
+        "org.apache.kafka.connect.mirror.MirrorMaker", str(properties),
     ]
     try:
         processes.start(node, NAME, command, environment=dict(os.environ))

@@ -14,20 +14,11 @@ from .report import Failure, say
 Package = namedtuple("Package", "name reason command file module service",
                      defaults=(None, None, None, None))
 
-# Each Debian has a Java of its own; the default one is there under this name in all of them.
 SERVERS = (
-    Package("default-jre-headless", "Kafka and the Schema Registry run on it", "java"),
     Package("openssl", "it makes the certificates for TLS", "openssl"),
 )
 FETCHING = (
-    Package("default-jre-headless", "Maven runs on it", "java"),
     Package("maven", "it fetches the servers' binaries", "mvn"),
-)
-JAVA_COMPILER = (
-    Package("default-jdk-headless", "it compiles the program that runs Flink SQL", "javac"),
-)
-NODE = (
-    Package("npm", "it installs node-postgres", "npm"),
 )
 BUILDING = (
     Package("gcc", "it compiles the C parts", "cc"),
@@ -39,8 +30,8 @@ BUILDING = (
     Package("zlib1g-dev", "compressed Kafka records", file="/usr/include/zlib.h"),
 )
 RUST = (
-    Package("curl", "it fetches Rust", "curl"),
-    Package("ca-certificates", "Rust is fetched over TLS",
+    Package("curl", "it fetches Rust and Java", "curl"),
+    Package("ca-certificates", "they are fetched over TLS",
             file="/etc/ssl/certs/ca-certificates.crt"),
 )
 READING = (
@@ -74,7 +65,6 @@ GIT = (
 )
 LINTING = GIT + (
     Package("shellcheck", "it checks shell scripts", "shellcheck"),
-    Package("npm", "it installs and runs the JavaScript checkers", "npm"),
 )
 
 

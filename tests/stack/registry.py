@@ -10,7 +10,7 @@ import signal
 import urllib.error
 import urllib.request
 
-from . import binaries, processes
+from . import binaries, processes, runtimes
 
 READY_S = 90
 STOP_S = 30
@@ -35,7 +35,7 @@ def start(stack, name):
     folder.mkdir(exist_ok=True)
     database = f"jdbc:h2:file:{folder}/registry;WRITE_DELAY=0"
     command = [
-        "java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
+        runtimes.find_java() / "java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
         "-Dquarkus.http.host=127.0.0.1", f"-Dquarkus.http.port={stack.ports[name]}",
         f"-Dregistry.datasource.url={database}", f"-Dquarkus.datasource.jdbc.url={database}",
         "-jar", next(iter(binaries.registry().glob("*-runner.jar"))),

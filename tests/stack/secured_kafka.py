@@ -23,7 +23,7 @@ from functools import partial
 from itertools import product
 from pathlib import Path
 
-from . import binaries, certificates, kafka, layout, packages, ports, processes, service
+from . import binaries, certificates, kafka, ports, processes, runtimes, service
 from .layout import Stack
 from .report import Failure
 
@@ -110,9 +110,7 @@ def parse_command(words: list[str]) -> argparse.Namespace:
 
 
 def compile_policy(node: Stack) -> None:
-    with layout.held(layout.cache() / "lock"):
-        packages.require(packages.JAVA_COMPILER)
-    subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
+    subprocess.run([runtimes.find_java() / "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
                     "-cp", f"{binaries.kafka()}/libs/*", "-d", node.home / kafka.CLASSES, POLICY],
                    stdout=sys.stderr, check=True)
 
