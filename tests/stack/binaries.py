@@ -18,10 +18,9 @@ from .report import Failure, say
 POSTGRES = {14: "14.25.0", 15: "15.20.0", 16: "16.16.0", 17: "17.12.0", 18: "18.7.0", 19: "19.0.0"}
 DEFAULT_POSTGRES = 18
 KAFKA = "4.4.0"
-LOG4J = "2.25.2"
+LOG4J = "2.26.1"
 REGISTRY = "2.6.13.Final"
-# Debezium 3.6 does not run on Kafka Connect 4.4.
-CONNECT = {"worker": "4.3.0", "source": "3.6.1.Final", "sink": "3.5.0.Final", "avro": REGISTRY}
+CONNECT = {"worker": KAFKA, "source": "3.8.0.Final", "sink": "3.6.0.Final", "avro": REGISTRY}
 FLINK = "2.2.0"
 FLINK_KAFKA = "5.0.0-2.2"
 JDBC = {"org.postgresql:postgresql": "42.7.15", "com.zaxxer:HikariCP": "7.1.0",

@@ -43,11 +43,31 @@
     </profile>
     <profile>
       <id>sink</id>
+      <!-- A later patch release than the sink's own, which not every mirror has completely. -->
+      <properties>
+        <hibernate.version>7.2.19.Final</hibernate.version>
+      </properties>
       <dependencies>
         <dependency>
           <groupId>io.debezium</groupId>
           <artifactId>debezium-connector-jdbc</artifactId>
           <version>${part.version}</version>
+          <exclusions>
+            <exclusion>
+              <groupId>org.hibernate</groupId>
+              <artifactId>hibernate-agroal</artifactId>
+            </exclusion>
+          </exclusions>
+        </dependency>
+        <dependency>
+          <groupId>org.hibernate.orm</groupId>
+          <artifactId>hibernate-core</artifactId>
+          <version>${hibernate.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.hibernate.orm</groupId>
+          <artifactId>hibernate-agroal</artifactId>
+          <version>${hibernate.version}</version>
         </dependency>
       </dependencies>
     </profile>

@@ -1,8 +1,8 @@
 //! Compares the export's events with Debezium's.
 //!
 //! Keys and schemas must be equal byte for byte, and each partition must hold the same events in
-//! the same order. `remove_known_differences` holds every exception. The guide "Coming from
-//! Debezium" lists each of them.
+//! the same order. This module and `schema_differences.txt` hold every exception. The page "Export
+//! behavior" lists each of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,49 @@ use serde_json::{Value, json};
 
 use super::topics::DecodedEvent;
 
+const INFINITY: i64 = 9_223_372_036_825_200_000;
+const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
+
 /// The first differences, each with its topic, partition and place.
 pub(super) fn list_differences(ours: Vec<DecodedEvent>, theirs: Vec<DecodedEvent>) -> Vec<String> {
     let mut found = Vec::new();
-    let theirs = remove_empty_transactions(theirs);
+    let mut theirs = remove_empty_transactions(theirs);
+    for event in &mut theirs {
+        // Each line has a part of Debezium's schema, and the same part of the export's.
+        for line in include_str!("schema_differences.txt").lines() {
+            let (from, to) = line.split_once(" => ").unwrap();
+            event.schema = event.schema.replace(from, to);
+        }
+        restore_earlier_values("", &mut event.value);
+    }
     compare_values("", &group_events(ours), &group_events(theirs), &mut found);
     found.truncate(30);
     found
+}
+
+/// The export keeps the values of Debezium 3.6 for geometries, `varbit(1)` and infinite timestamps.
+fn restore_earlier_values(name: &str, value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|key, one| name != "c_geometry" || key != "extensions" || !one.is_null());
+            for (key, field) in fields {
+                restore_earlier_values(key, field);
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                restore_earlier_values(name, item);
+            }
+        }
+        Value::String(bits) if name == "c_varbit_1" => *value = (!bits.is_empty()).into(),
+        Value::Number(time) if name.starts_with("c_timestamp") => match time.as_i64() {
+            Some(i64::MAX) => *value = INFINITY.into(),
+            Some(i64::MIN) => *value = MINUS_INFINITY.into(),
+            Some(ms @ (INFINITY | MINUS_INFINITY)) => *value = (ms / 1000).into(),
+            _ => {}
+        },
+        _ => {}
+    }
 }
 
 /// Only Debezium has BEGIN and END for a transaction without events.
