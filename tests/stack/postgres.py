@@ -108,6 +108,9 @@ def _data(stack, name):
 
 def _programs(stack, name, user):
     """The folder of the server's binaries, or of a copy if `user` cannot reach the cache."""
+    # The benchmarks name a whole installation, because Maven's binaries have no lz4.
+    if whole := os.environ.get("WALBRAID_BENCH_POSTGRES"):
+        return Path(whole)
     folder = binaries.postgres(stack.versions[name])
     if layout.reachable(folder, user.uid) or user.uid == os.geteuid():
         return folder / "bin"
