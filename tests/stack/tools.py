@@ -14,12 +14,12 @@ from typing import NoReturn
 
 ROOT = Path(__file__).resolve().parents[2]
 ENVIRONMENTS = {
-    "avro": ["fastavro==1.16.0"],
+    "avro": ["fastavro==1.17.0"],
     # The Kafka engine of 26.12.0 feeds no view, and this release has no build for Python 3.15.
     "clickhouse": ["chdb-core==26.11.1"],
     "django": ["django==6.1.4", "wagtail==8.1.1", "psycopg[binary]==3.3.11"],
-    "kafka": ["confluent-kafka[avro]==2.16.2"],
-    "lint": ["ruff==0.17.8", "mypy==2.5.0"],
+    "kafka": ["confluent-kafka[avro]==2.17.0"],
+    "lint": ["ruff==0.17.9", "mypy==2.5.0"],
     "patroni": ["patroni[etcd3]==4.1.6", "psycopg[binary]==3.3.11"],
     "sqlalchemy": ["sqlalchemy==2.1.11", "psycopg[binary]==3.3.11"],
 }
