@@ -357,7 +357,6 @@ const KEYS: &[ConfigKey] = &[
     key("consumer.exclude_tables", List, Optional, ""),
     key("consumer.allow_narrowing", List, Optional, ""),
     key("consumer.scrub_percent", int(0, 90), Default("3"), "%"),
-    key("consumer.resolver", Flag, Default("true"), ""),
     key(
         "consumer.group",
         int(1, 100_000),

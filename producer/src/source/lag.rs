@@ -30,13 +30,10 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(15);
 const FAILURE_GRACE: Duration = Duration::from_secs(60);
 
 /// The last column says whether somebody may wait for a heartbeat without requesting one: commits
-/// that have the producer as their synchronous standby, or a command of an earlier release.
+/// that have the producer as their synchronous standby.
 const SAMPLE: &str = "
 SELECT pg_current_wal_flush_lsn(), floor(extract(epoch FROM clock_timestamp()))::int8,
        strpos(standbys, '*') > 0 OR strpos(standbys, lower(current_setting('application_name'))) > 0
-       OR EXISTS (SELECT FROM pg_stat_get_activity(NULL) a JOIN pg_database d ON d.oid = a.datid
-                  WHERE d.datname = current_database() AND a.application_name
-                        ~ '^walbraid (cutover|promote|resync|schema|teardown|verify)')
 FROM lower(current_setting('synchronous_standby_names')) standbys
 WHERE pg_postmaster_start_time() = $1";
 

@@ -35,9 +35,6 @@ const PACED_BYTES_MAX: u64 = 1 << 30;
 const PACED_INTERVALS_PER_LANE: u64 = 5;
 const PACED_INTERVALS_MAX: u64 = 18;
 
-/// The `status` of 0.3.0 takes a producer for silent after 20 s without a record.
-const PACED_INTERVAL_MAX_MS: u64 = 18_000;
-
 /// The longest time between two records: as configured, or less where the topic would remove the
 /// last record before; never less than the ordinary interval.
 pub(crate) fn idle_interval_ms(told_ms: u64, interval_ms: u64, retention_ms: Option<i64>) -> u64 {
@@ -97,8 +94,8 @@ impl HeartbeatSchedule {
     /// Paces the heartbeats of so many lanes, or none.
     pub(crate) fn pace(&mut self, lanes: Option<u32>) {
         let intervals = lanes.map_or(1, |lanes| PACED_INTERVALS_PER_LANE * u64::from(lanes));
-        let paced_ms = (self.interval_ms).saturating_mul(intervals.min(PACED_INTERVALS_MAX));
-        self.paced_interval_ms = paced_ms.min(PACED_INTERVAL_MAX_MS).max(self.interval_ms);
+        let intervals = intervals.clamp(1, PACED_INTERVALS_MAX);
+        self.paced_interval_ms = self.interval_ms.saturating_mul(intervals);
     }
 
     /// Somebody waits for a heartbeat that covers `lsn`.
@@ -195,6 +192,11 @@ mod tests {
         check(|_| {}, 18_000);
         check(|beats| beats.pace(Some(1)), 5_000);
         check(|beats| beats.pace(None), 1_000);
+        let slow_down = |beats: &mut HeartbeatSchedule| {
+            beats.interval_ms = 2_000;
+            beats.pace(Some(4));
+        };
+        check(slow_down, 36_000);
         check(|beats| beats.request(Lsn(300)), 1_000);
         check(|beats| beats.request(Lsn(200)), 18_000);
         check(|beats| beats.link(Lsn(250), 10_500), 1_000);

@@ -91,7 +91,7 @@ impl CutoverProcedure<'_> {
         use ObstacleKind::{Pending, Rows};
         let operator = self.operator;
         let mut findings = RowFindings::default();
-        if self.options.no_verify {
+        if !self.options.compares_rows() {
             operator.report("skipped   the comparison of rows (--no-verify)");
             findings.evidence = RowEvidence::Declined;
             return Ok(findings);

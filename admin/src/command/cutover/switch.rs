@@ -223,7 +223,7 @@ impl SwitchProcedure<'_> {
         let export_files = procedure.moves.iter().map(ExportMove::record_path);
         let choices = SwitchChoices {
             has_commands: self.options.switch,
-            verify: !self.options.no_verify,
+            verify: self.options.compares_rows(),
             reverse_file: reverse_file.transpose()?,
             config_file: (procedure.reverse.as_ref()).and_then(ReverseStream::forward_path),
             accepted: Vec::from_iter(self.options.accepted.iter().map(spell_waiver)),

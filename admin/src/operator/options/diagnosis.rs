@@ -79,12 +79,12 @@ impl VerifyArgs {
 /// Options of `cutover`.
 #[derive(Debug, Args)]
 pub struct CutoverArgs {
-    /// Compares the rows, as verify does; this is the default
-    #[arg(long)]
+    /// Compares the rows, which is the default; cancels an earlier --no-verify
+    #[arg(long, overrides_with_all = ["verify", "no_verify"])]
     verify: bool,
-    /// Cuts over without comparing the rows
-    #[arg(long, conflicts_with = "verify")]
-    pub(crate) no_verify: bool,
+    /// Cuts over without comparing the rows; cancels an earlier --verify
+    #[arg(long, overrides_with_all = ["verify", "no_verify"])]
+    no_verify: bool,
     /// Only lists the obstacles and compares the rows, while the publisher still takes writes
     #[arg(long)]
     pub check: bool,
@@ -115,6 +115,13 @@ pub struct CutoverArgs {
     /// Prints JSON
     #[arg(long)]
     pub json: bool,
+}
+
+impl CutoverArgs {
+    /// Whether the rows are compared. The parser keeps only the last of the two options.
+    pub(crate) fn compares_rows(&self) -> bool {
+        self.verify || !self.no_verify
+    }
 }
 
 /// A kind of reason for which `cutover` or `promote` refuses to call a switch safe.
@@ -208,4 +215,29 @@ pub fn selects(patterns: &[Pattern], table: &Table) -> bool {
 /// Like [`selects`], for a table of which only the name is known.
 pub(crate) fn selects_name(patterns: &[Pattern], schema: &str, name: &str) -> bool {
     patterns.is_empty() || patterns.iter().any(|one| one.matches_table(schema, name))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn the_last_of_verify_and_no_verify_wins() {
+        for (line, compares_rows) in [
+            ("cutover", true),
+            ("cutover --verify", true),
+            ("cutover --no-verify", false),
+            ("cutover --no-verify --verify", true),
+            ("cutover --verify --no-verify", false),
+            ("cutover --no-verify --no-verify", false),
+            ("cutover --verify --no-verify --verify", true),
+        ] {
+            let command = CutoverArgs::augment_args(Command::new("cutover"));
+            let matches = command.try_get_matches_from(line.split(' ')).unwrap();
+            let options = CutoverArgs::from_arg_matches(&matches).unwrap();
+            assert_eq!(options.compares_rows(), compares_rows, "{line}");
+        }
+    }
 }

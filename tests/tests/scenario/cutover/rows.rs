@@ -31,7 +31,7 @@ async fn wrong_rows_are_refused_also_after_a_rehearsal_unless_the_comparison_is_
     let publisher = bed.publisher().await;
     publisher.run("DELETE FROM account WHERE id = 1").await;
     pipeline.catch_up().await;
-    cut_over(&pipeline, &["--no-verify", "--verify"], 2).await;
+    cut_over(&pipeline, &["--no-verify", "--verify"], 8).await;
     cut_over(&pipeline, &["--no-verify"], 8).await;
     let report = cut_over(&pipeline, &["--no-verify", "--accept=rows"], 0).await;
     let verdict = report.lines().last().unwrap();
