@@ -25,6 +25,26 @@ pub(crate) const ALL_OBJECTS: &str = join_branches!(
     "uncarried"
 );
 
+/// The facts that the capture of 0.2.0 did not describe.
+const LATER_FACTS: [&str; 13] = [
+    "access method",
+    "attached to",
+    "attribute comments",
+    "clustered",
+    "column options",
+    "detach pending",
+    "index comment",
+    "internal triggers",
+    "not null comment",
+    "not null no inherit",
+    "of type",
+    "persistence",
+    "statistics targets",
+];
+
+/// The facts that it described only for the columns of tables.
+const TABLE_COLUMN_FACTS: [&str; 3] = ["compression", "statistics target", "storage"];
+
 /// Like [`ALL_OBJECTS`], without the fact `query` of views. Printing that locks the view's tables
 /// until the end of the transaction. An extension also gets the note `creator`, which the capture
 /// reports with its subject instead.
@@ -78,18 +98,24 @@ impl CatalogObject {
     ) -> Option<Self> {
         let mut object = Self::new(ObjectId::new(ObjectKind::named(kind)?, name), schema);
         (object.facts, object.notes) = (facts, notes);
-        let later = object.notes.iter().filter_map(read_later_fact);
-        object.facts.extend(later);
+        // The captures of 0.3.0 to 0.7.0 have stored some facts as notes with a plus sign.
+        let stored = object.notes.extract_if(.., |name, _| name.starts_with('+'));
+        (object.facts).extend(stored.map(|(name, value)| (name[1..].to_owned(), value)));
         unquote_json(&mut object);
         Some(object)
     }
 
     /// Fits a captured description to a subscriber of version `major`, whose own object is `old`.
-    /// An earlier capture says nothing about the later facts, so those keep their values.
+    /// The capture of 0.2.0 says nothing about the later facts, so those keep their values.
     pub(crate) fn adapt_facts(&mut self, old: Option<&Self>, major: u32) {
         if !self.notes.contains_key("revision") {
-            let notes = old.into_iter().flat_map(|old| &old.notes);
-            self.facts.extend(notes.filter_map(read_later_fact));
+            let is_table_column = self.kind() == ObjectKind::Column && self.fact("type").is_some();
+            let others = TABLE_COLUMN_FACTS.into_iter().filter(|_| !is_table_column);
+            for name in LATER_FACTS.into_iter().chain(others) {
+                if let Some(value) = old.and_then(|old| old.fact(name)) {
+                    self.facts.insert(name.to_owned(), value.to_owned());
+                }
+            }
         }
         let is_partitioned = self.facts.contains_key("partition key");
         self.facts.retain(|fact, _| match fact.as_str() {
@@ -99,11 +125,6 @@ impl CatalogObject {
             _ => true,
         });
     }
-}
-
-/// The fact that a note stands for, if its name begins with a plus sign.
-fn read_later_fact((name, value): (&String, &String)) -> Option<(String, String)> {
-    Some((name.strip_prefix('+')?.to_owned(), value.clone()))
 }
 
 /// With `quote_all_identifiers`, older versions quote the type `json` and newer ones do not.
@@ -162,5 +183,14 @@ mod tests {
         let mut current = describe_column(&notes.map(Some));
         current.adapt_facts(Some(&old), 17);
         assert_eq!(current.facts, BTreeMap::new());
+
+        // The column of a materialized view has no type, and had no storage.
+        let old = describe_column(&["+storage", "MAIN"].map(Some));
+        for (facts, storage) in [(&[][..], Some("MAIN")), (&["type", "text"].map(Some), None)] {
+            let mut earlier = describe_column(&[]);
+            earlier.facts = pair_values(facts);
+            earlier.adapt_facts(Some(&old), 18);
+            assert_eq!(earlier.fact("storage"), storage);
+        }
     }
 }

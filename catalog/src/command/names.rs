@@ -63,7 +63,9 @@ impl CommandPlanner<'_> {
                 let sql = format!("ALTER TABLE {name} {action}");
                 CommandStep::new(table, sql, StepFailure::Ignore)
             };
-            let is_described = (table.objects.iter()).any(|one| one.notes.contains_key("+of type"));
+            // The captures of 0.3.0 to 0.7.0 have stored the fact as a note.
+            let is_described = (table.objects.iter())
+                .any(|one| one.facts.contains_key("of type") || one.notes.contains_key("+of type"));
             if is_described || table.of_type.is_some() {
                 before.push(alter("NOT OF"));
             }

@@ -6,19 +6,19 @@ SELECT 'column', 'pg_class'::regclass, r.oid, a.attnum, r.schema,
         'not null', CASE WHEN NOT k.convalidated THEN 'NOT VALID' WHEN a.attnotnull THEN 'true' END,
         'not null name', CASE WHEN a.attislocal AND k.coninhcount = 0 THEN quote_ident(k.conname) END,
         'generated', '(' || pg_get_expr(g.adbin, g.adrelid) || ') '
-            || CASE a.attgenerated WHEN 's' THEN 'STORED' ELSE 'VIRTUAL' END,
-        'storage', u.storage, 'compression', u.compression, 'statistics target', u.target] END,
-    CASE r.relkind WHEN 'm' THEN
-        ARRAY['+storage', u.storage, '+compression', u.compression, '+statistics target', u.target]
-    END || ARRAY['revision', '2',
+            || CASE a.attgenerated WHEN 's' THEN 'STORED' ELSE 'VIRTUAL' END] END
+    || CASE WHEN r.relkind <> 'v' THEN
+        ARRAY['storage', u.storage, 'compression', u.compression, 'statistics target', u.target]
+    END || ARRAY[
         -- PostgreSQL 19 keeps a version number of its own among the options.
-        '+column options', (
+        'column options', (
             SELECT json_agg(o ORDER BY o)::text FROM unnest(a.attoptions) o
             WHERE NOT starts_with(o, 'pg_attver=')),
-        '+not null no inherit', CASE WHEN k.connoinherit THEN 'true' END,
-        '+not null comment', (
+        'not null no inherit', CASE WHEN k.connoinherit THEN 'true' END,
+        'not null comment', (
             SELECT description FROM pg_description
-            WHERE k.oid IS NOT NULL AND (objoid, classoid) = (k.oid, 'pg_constraint'::regclass)),
+            WHERE k.oid IS NOT NULL AND (objoid, classoid) = (k.oid, 'pg_constraint'::regclass))],
+    ARRAY['revision', '2',
         'table', r.name, 'local', quote_ident(a.attname), 'unquoted', a.attname::text,
         'owner', r.owner, 'position', a.attnum::text, 'not null name', quote_ident(k.conname),
         'domain', CASE t.typtype WHEN 'd' THEN 'true' END,
@@ -59,18 +59,18 @@ SELECT CASE d.deptype WHEN 'i' THEN 'identity' ELSE 'sequence' END, 'pg_class'::
     CASE d.deptype WHEN 'i' THEN d.refclassid END, d.refobjid, coalesce(d.refobjsubid, 0),
     CASE d.deptype
         WHEN 'i' THEN ARRAY['definition', o, 'sequence', r.name,
-            'mode', CASE a.attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END]
+            'mode', CASE a.attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END,
+            -- An identity's sequence follows its table, unless it is changed by itself.
+            'persistence', (
+                SELECT CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED' ELSE 'LOGGED' END
+                FROM pg_class
+                WHERE $1 >= 15 AND oid = d.refobjid AND relpersistence <> r.relpersistence)]
         ELSE ARRAY['definition', 'AS ' || format_type(s.seqtypid, NULL) || ' ' || o,
             'owner', r.owner, 'owned by', owning,
             'unlogged', CASE WHEN r.relpersistence = 'u' AND $1 >= 15 THEN 'true' END] END,
     ARRAY['table', d.refobjid::regclass::text, 'local', quote_ident(a.attname), 'owner', r.owner,
         'sequence', r.local, 'revision', '2',
-        'persistence', CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED' ELSE 'LOGGED' END,
-        -- An identity's sequence follows its table, unless it is changed by itself.
-        '+persistence', (
-            SELECT CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED' ELSE 'LOGGED' END FROM pg_class
-            WHERE d.deptype = 'i' AND $1 >= 15 AND oid = d.refobjid
-                AND relpersistence <> r.relpersistence)]
+        'persistence', CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED' ELSE 'LOGGED' END]
 FROM rel r JOIN pg_sequence s ON s.seqrelid = r.oid
 LEFT JOIN pg_depend d ON (d.classid, d.objid) = ('pg_class'::regclass, r.oid)
     AND d.refclassid = d.classid AND d.deptype IN ('a', 'i')

@@ -1,8 +1,8 @@
 -- The start of the query, whose branches are in the other files of this folder.
 -- One row for each object that is compared: its kind, address, schema, name, parent's address,
 -- facts and notes. The last two alternate names and values, and a NULL value is the default.
--- A note whose name begins with a plus sign is a fact that release 0.2.0 does not know. Its consumer
--- would rebuild an object for an unknown fact. The note "revision" shows that those are present.
+-- The note "revision" tells a description from one that the capture of 0.2.0 has stored, which lacks
+-- some facts.
 -- $1 is the lower version of the two servers; facts that it lacks are left out.
 -- The comments with a plus sign restrict the query to the objects in $2, an array of OIDs.
 WITH member AS MATERIALIZED (
@@ -67,16 +67,17 @@ WITH member AS MATERIALIZED (
     WHERE (t.tableoid, t.oid) NOT IN (SELECT * FROM member) /*+ AND t.oid = ANY ($2) +*/
 ), collations AS NOT MATERIALIZED (
     SELECT oid, ' COLLATE ' || oid::regcollation::text AS clause FROM pg_collation
-), index_notes AS NOT MATERIALIZED (
+), index_details AS NOT MATERIALIZED (
     -- Of an index, or of the constraint that it belongs to.
-    SELECT c.oid, ARRAY['index name', c.oid::regclass::text,
-        'partitioned', CASE c.relkind WHEN 'I' THEN 'true' END,
-        'parent index', p.indexrelid::regclass::text,
-        '+attached to', CASE WHEN NOT p.indisvalid THEN p.indexrelid::regclass::text END,
-        '+clustered', CASE WHEN x.indisclustered THEN 'true' END,
-        '+statistics targets', (
-            SELECT jsonb_object_agg(attnum, attstattarget::text)::text FROM pg_attribute
-            WHERE attrelid = c.oid AND attstattarget >= 0)] AS notes
+    SELECT c.oid,
+        ARRAY['attached to', CASE WHEN NOT p.indisvalid THEN p.indexrelid::regclass::text END,
+            'clustered', CASE WHEN x.indisclustered THEN 'true' END,
+            'statistics targets', (
+                SELECT jsonb_object_agg(attnum, attstattarget::text)::text FROM pg_attribute
+                WHERE attrelid = c.oid AND attstattarget >= 0)] AS facts,
+        ARRAY['index name', c.oid::regclass::text,
+            'partitioned', CASE c.relkind WHEN 'I' THEN 'true' END,
+            'parent index', p.indexrelid::regclass::text] AS notes
     FROM pg_class c JOIN pg_index x ON x.indexrelid = c.oid
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid LEFT JOIN pg_index p ON p.indexrelid = h.inhparent
 )

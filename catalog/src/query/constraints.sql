@@ -12,11 +12,12 @@ SELECT CASE WHEN k.contypid <> 0 THEN 'domain constraint'
         'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END,
         'options', (SELECT to_json(ARRAY(SELECT unnest(reloptions) ORDER BY 1))::text FROM pg_class
                     WHERE oid = i.indexrelid AND relkind = 'i' AND reloptions IS NOT NULL
-                        AND k.contype <> 'x')],
-    (SELECT notes FROM index_notes WHERE oid = i.indexrelid) || ARRAY['revision', '2',
-        '+index comment', (
+                        AND k.contype <> 'x'),
+        'index comment', (
             SELECT description FROM pg_description
-            WHERE (objoid, classoid) = (i.indexrelid, 'pg_class'::regclass)),
+            WHERE (objoid, classoid) = (i.indexrelid, 'pg_class'::regclass))]
+        || (SELECT facts FROM index_details WHERE oid = i.indexrelid),
+    (SELECT notes FROM index_details WHERE oid = i.indexrelid) || ARRAY['revision', '2',
         'qualifier', r.qualifier,
         'table', coalesce(r.name, t.name), 'local', quote_ident(k.conname), 'position', r.depth,
         'references', nullif(k.confrelid, 0)::regclass::text,

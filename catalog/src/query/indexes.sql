@@ -6,8 +6,9 @@ SELECT 'index', c.tableoid, c.oid, 0, r.schema, c.oid::regclass::text, c.tableoi
             ' ON ', CASE c.relkind WHEN 'I' THEN 'ONLY ' END, r.name, ' '))),
         'replica identity',
             CASE WHEN i.indisreplident OR i.indexrelid = r.former_index THEN 'true' END,
-        'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END],
-    (SELECT notes FROM index_notes WHERE oid = c.oid) || ARRAY['revision', '2',
+        'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END]
+        || (SELECT facts FROM index_details WHERE oid = c.oid),
+    (SELECT notes FROM index_details WHERE oid = c.oid) || ARRAY['revision', '2',
         'table', r.name, 'local', quote_ident(c.relname), 'position', r.depth, 'from', r.name,
         'index', CASE WHEN i.indisreplident OR i.indexrelid = r.former_index
                       THEN 'key' ELSE 'secondary' END,

@@ -47,10 +47,10 @@ UNION ALL
 SELECT 'statistics', x.tableoid, x.oid, 0, s.schema, s.qualifier || '.' || quote_ident(x.stxname),
     'pg_class'::regclass, r.oid, 0,
     ARRAY['owner', quote_ident(pg_get_userbyid(x.stxowner)),
-        'definition', pg_get_statisticsobjdef(x.oid)],
+        'definition', pg_get_statisticsobjdef(x.oid),
+        'statistics target', nullif(x.stxstattarget, -1)::text],
     ARRAY['table', r.name, 'local', quote_ident(x.stxname), 'qualifier', s.qualifier, 'from', r.name,
-        'revision', '2', '+statistics target', nullif(x.stxstattarget, -1)::text,
-        'expressions', to_json(pg_get_statisticsobjdef_expressions(x.oid))::text]
+        'revision', '2', 'expressions', to_json(pg_get_statisticsobjdef_expressions(x.oid))::text]
 FROM rel r JOIN pg_statistic_ext x ON x.stxrelid = r.oid JOIN space s ON s.oid = x.stxnamespace
 /*+ WHERE x.stxrelid = ANY ($2) +*/
 

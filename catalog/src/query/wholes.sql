@@ -69,11 +69,11 @@ SELECT 'composite type', 'pg_type'::regclass, t.oid, 0, t.schema, t.name, NULL, 
                                l.clause) ORDER BY a.attnum)::text
         FROM pg_attribute a JOIN pg_type b ON b.oid = a.atttypid
         LEFT JOIN collations l ON l.oid = a.attcollation AND l.oid <> b.typcollation
-        WHERE a.attrelid = t.typrelid AND a.attnum > 0)],
-    ARRAY['public', 'USAGE', 'revision', '2', '+attribute comments', (
+        WHERE a.attrelid = t.typrelid AND a.attnum > 0), 'attribute comments', (
         SELECT jsonb_object_agg(quote_ident(a.attname), d.description)::text
         FROM pg_description d JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.objoid, d.objsubid)
-        WHERE (d.objoid, d.classoid) = (t.typrelid, 'pg_class'::regclass))]
+        WHERE (d.objoid, d.classoid) = (t.typrelid, 'pg_class'::regclass))],
+    '{public,USAGE,revision,2}'
 FROM typ t WHERE t.typtype = 'c'
 
 UNION ALL
@@ -100,19 +100,19 @@ SELECT 'table', 'pg_class'::regclass, r.oid, 0, r.schema, r.name, NULL, NULL, 0,
         'replica identity', CASE r.relreplident
             WHEN 'f' THEN 'FULL' WHEN 'n' THEN 'NOTHING' WHEN 'i' THEN 'USING INDEX' END,
         'row security', CASE WHEN r.relrowsecurity THEN 'enabled' END,
-        'forced row security', CASE WHEN r.relforcerowsecurity THEN 'true' END],
-    ARRAY['unquoted', r.relname, 'local', r.local, 'qualifier', r.qualifier, 'from', r.name,
-        'revision', '2', '+access method', r.method,
-        '+of type', format_type(nullif(r.reloftype, 0), NULL),
-        '+detach pending', CASE WHEN parents.is_pending /*+ AND false +*/ THEN 'true' END,
+        'forced row security', CASE WHEN r.relforcerowsecurity THEN 'true' END,
+        'access method', r.method,
+        'of type', format_type(nullif(r.reloftype, 0), NULL),
+        'detach pending', CASE WHEN parents.is_pending /*+ AND false +*/ THEN 'true' END,
         -- Their names contain OIDs. A constraint's name on a partition depends on the version.
-        '+internal triggers', (
+        'internal triggers', (
             SELECT json_agg(one ORDER BY one COLLATE "C")::text
             FROM pg_trigger g JOIN pg_constraint k ON k.oid = g.tgconstraint AND k.contype <> 't'
             JOIN pg_proc f ON f.oid = g.tgfoid, concat_ws(' ', g.tgenabled, f.proname,
                 CASE k.conparentid WHEN 0 THEN k.conname ELSE '' END) one
-            WHERE g.tgrelid = r.oid AND g.tgisinternal AND g.tgenabled <> 'O' AND r.relkind = 'r'),
-        'whole rows', CASE WHEN r.has_whole_rows THEN 'true' END,
+            WHERE g.tgrelid = r.oid AND g.tgisinternal AND g.tgenabled <> 'O' AND r.relkind = 'r')],
+    ARRAY['unquoted', r.relname, 'local', r.local, 'qualifier', r.qualifier, 'from', r.name,
+        'revision', '2', 'whole rows', CASE WHEN r.has_whole_rows THEN 'true' END,
         'rewritten', CASE WHEN r.relfilenode NOT IN (0, r.oid) THEN 'true' END,
         'expressions', CASE r.relkind WHEN 'p' THEN (
             SELECT json_build_array(pg_get_expr(partexprs, partrelid))::text
@@ -125,6 +125,7 @@ WHERE r.relkind IN ('r', 'p')
 UNION ALL
 SELECT CASE r.relkind WHEN 'v' THEN 'view' ELSE 'materialized view' END, 'pg_class'::regclass, r.oid,
     0, r.schema, r.name, NULL, NULL, 0,
-    ARRAY['owner', r.owner, 'options', r.options, 'query', rtrim(pg_get_viewdef(r.oid), ';')],
-    ARRAY['revision', '2', '+access method', r.method]
+    ARRAY['owner', r.owner, 'options', r.options, 'query', rtrim(pg_get_viewdef(r.oid), ';'),
+        'access method', r.method],
+    '{revision,2}'
 FROM rel r WHERE r.relkind IN ('v', 'm')
