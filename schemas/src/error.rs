@@ -11,6 +11,7 @@ pub mod finding;
 mod kind;
 pub mod login;
 mod notice;
+mod reason;
 pub mod stored_text;
 
 use std::fmt;
@@ -18,6 +19,7 @@ use std::fmt;
 pub use self::facts::{BatchPosition, ErrorCode, FailedTransaction, Remedy, StopFacts};
 pub use self::kind::StopKind;
 pub use self::notice::Notice;
+pub use self::reason::Reason;
 use crate::lsn::Lsn;
 
 /// The hint for a stream that cannot continue.

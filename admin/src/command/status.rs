@@ -33,12 +33,12 @@ use std::time::SystemTime;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::config::LaneOrder;
 use walbraid_subscriber::marks::Mark;
-use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
 use walbraid_subscriber::store::paused_jobs;
@@ -279,7 +279,7 @@ impl<'a> StreamReport<'a> {
         if let Some(notice) = &mut notice
             && let Some(kind) = StopKind::from_name(&notice.kind)
         {
-            correct_slot_hint(self.config, kind, &mut notice.hint);
+            correct_slot_hint(self.config, kind, &mut notice.reason.hint);
         }
         let found = state.lanes.iter().find(|row| row.lane == number);
         // An added lane has no row until the consumer reaches its start. Until then it is as far

@@ -13,8 +13,8 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use walbraid_producer::inspect;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use self::backlog_meter::BacklogMeter;
 use self::progress_meter::ProgressMeter;

@@ -66,7 +66,7 @@ fn print(mut findings: Vec<Finding>, set_up: SetUp, options: &CheckArgs) {
         // A membership in the owner makes the grants on single tables needless.
         Standing::Error(_) if lacks_privileges && finding.subject == check::DDL_PRIVILEGES => 0,
         Standing::Error(_) => 1,
-        Standing::Warning { .. } => 2,
+        Standing::Warning(_) => 2,
         Standing::Good(_) => 3,
     });
     if output::is_unabridged(options.verbose) {

@@ -9,6 +9,7 @@ use std::fmt::Write;
 use serde_json::{Value, json};
 use walbraid_admin::text::{printable, printable_sql};
 use walbraid_schemas::Stop;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::error::finding::{Finding, Standing, Statement};
 
 use super::hint::qualify_commands;
@@ -103,12 +104,12 @@ fn entry(group: &[&Finding], verbose: bool) -> String {
 /// A single warning may itself end in a long list of names.
 fn single(finding: &Finding, verbose: bool) -> String {
     let mut finding = finding.clone();
-    if let (Standing::Warning { message, .. }, false) = (&mut finding.standing, verbose) {
+    if let (Standing::Warning(Reason { message, .. }), false) = (&mut finding.standing, verbose) {
         *message = list(&message.split(", ").collect::<Vec<_>>());
     }
     finding.subject = printable(&finding.subject);
     let (Standing::Good(message)
-    | Standing::Warning { message, .. }
+    | Standing::Warning(Reason { message, .. })
     | Standing::Error(Stop { message, .. })) = &mut finding.standing;
     *message = printable(message);
     finding.text()

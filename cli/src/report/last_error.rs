@@ -11,6 +11,7 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 use walbraid_admin::text::time;
+use walbraid_schemas::error::Reason;
 
 static LAST: Mutex<Option<LoggedError>> = Mutex::new(None);
 
@@ -19,9 +20,8 @@ static LAST: Mutex<Option<LoggedError>> = Mutex::new(None);
 pub(crate) struct LoggedError {
     time: String,
     level: &'static str,
-    message: String,
-    detail: Option<String>,
-    hint: Option<String>,
+    #[serde(flatten)]
+    reason: Reason,
 }
 
 /// The last warning or error of this process.
@@ -55,9 +55,9 @@ impl Visit for LoggedError {
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         match field.name() {
-            "message" => self.message = format!("{value:?}"),
-            "detail" => self.detail = Some(format!("{value:?}")),
-            "hint" => self.hint = Some(format!("{value:?}")),
+            "message" => self.reason.message = format!("{value:?}"),
+            "detail" => self.reason.detail = Some(format!("{value:?}")),
+            "hint" => self.reason.hint = Some(format!("{value:?}")),
             _ => {}
         }
     }

@@ -10,10 +10,10 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_schemas::Lsn;
+use walbraid_schemas::error::Reason;
 use walbraid_subscriber::config::application_name;
 use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_subscriber::metrics::ddl::DdlMetrics;
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::ddl::SESSION_PURPOSE;
 use crate::lane::context::LaneContext;

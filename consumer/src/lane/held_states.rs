@@ -236,7 +236,7 @@ mod tests {
             lane: 1,
             state: "stopped".to_owned(),
             since: LONG_AGO,
-            reason: Some(walbraid_subscriber::store::lanes::reason::Reason::of(
+            reason: Some(walbraid_schemas::error::Reason::of(
                 "table \"?\" refuses it",
             )),
             stop_kind: Some(stop.kind.name().to_owned()),

@@ -213,7 +213,7 @@ mod tests {
             ([None, None], "cannot be read"),
         ] {
             let finding = judge(values);
-            assert!(matches!(finding.standing, Standing::Warning { .. }));
+            assert!(matches!(finding.standing, Standing::Warning(_)));
             assert!(finding.parts().0.ends_with(expected), "{values:?}");
         }
     }

@@ -411,7 +411,7 @@ async fn checks_find_what_would_stop_the_producer_and_change_nothing() {
             .iter()
             .filter_map(|finding| match &finding.standing {
                 Standing::Error(stop) => Some(stop.kind),
-                Standing::Good(_) | Standing::Warning { .. } => None,
+                Standing::Good(_) | Standing::Warning(_) => None,
             })
             .collect()
     };
@@ -420,7 +420,7 @@ async fn checks_find_what_would_stop_the_producer_and_change_nothing() {
     let doubted = |findings: &[Finding]| {
         let mut doubtful = findings
             .iter()
-            .filter(|finding| matches!(finding.standing, Standing::Warning { .. }));
+            .filter(|finding| matches!(finding.standing, Standing::Warning(_)));
         doubtful.any(|finding| finding.subject == "publisher: row filters")
     };
     assert!(!doubted(&findings), "{findings:?}");

@@ -123,7 +123,7 @@ async fn interleaved_transactions_of_the_oldest_publisher() {
     let warned = async || {
         let findings = check::check(&place.config).await;
         findings.into_iter().any(|finding| match finding.standing {
-            Standing::Warning { message, .. } => message.contains("partitioned: public.leaf"),
+            Standing::Warning(one) => one.message.contains("partitioned: public.leaf"),
             _ => false,
         })
     };

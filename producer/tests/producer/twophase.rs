@@ -307,7 +307,7 @@ async fn a_failover_slot_of_17_is_not_switched_and_goes_on() {
     place.config.publisher.two_phase = true;
     let findings = check::check(&place.config).await;
     let is_warned = findings.iter().any(|finding| match &finding.standing {
-        Standing::Warning { message, .. } => message.contains("is not switched"),
+        Standing::Warning(one) => one.message.contains("is not switched"),
         _ => false,
     });
     assert!(is_warned, "{findings:?}");

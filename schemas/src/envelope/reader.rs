@@ -10,7 +10,7 @@ use super::{
 };
 use crate::avro::datum::DatumReader;
 use crate::error::stored_text::read_remedy;
-use crate::error::{Notice, Remedy};
+use crate::error::{Notice, Reason};
 use crate::incarnation::Incarnation;
 
 /// In the order of the Avro enum.
@@ -39,15 +39,18 @@ pub(super) fn read_envelope(
             0 => Body::Claim(read_claim(input)?),
             1 => Body::Heartbeat(Heartbeat {}),
             2 => {
-                let mut notice = Notice {
-                    kind: input.string()?,
+                let kind = input.string()?;
+                let reason = Reason {
                     message: input.string()?,
                     detail: input.optional(DatumReader::string)?,
                     hint: input.optional(DatumReader::string)?,
-                    remedy: Remedy::Other,
                 };
-                notice.remedy = read_remedy(notice.hint.as_deref());
-                Body::Notice(notice)
+                let remedy = read_remedy(reason.hint.as_deref());
+                Body::Notice(Notice {
+                    kind,
+                    reason,
+                    remedy,
+                })
             }
             3 => Body::Part(read_part(input, datum)?),
             _ => return Err(input.expected("a known kind of record")),

@@ -44,9 +44,9 @@ fn write_claim(claim: &Claim, out: &mut Vec<u8>) {
 fn write_notice(notice: &Notice, out: &mut Vec<u8>) {
     varint::write(2, out);
     write_string(&notice.kind, out);
-    write_string(&notice.message, out);
-    write_optional(notice.detail.as_deref(), out, write_string);
-    write_optional(notice.hint.as_deref(), out, write_string);
+    write_string(&notice.reason.message, out);
+    write_optional(notice.reason.detail.as_deref(), out, write_string);
+    write_optional(notice.reason.hint.as_deref(), out, write_string);
 }
 
 fn write_part(part: &Part, out: &mut Vec<u8>) {

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::error::Stop;
+use crate::error::{Reason, Stop};
 
 /// The outcome of a check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,14 +15,7 @@ pub enum Standing {
     /// The check passed. The text, which may be empty, says what was found.
     Good(String),
     /// Replication can run, but there is a risk, or the check could not be completed.
-    Warning {
-        /// What was found, in lower case.
-        message: String,
-        /// The possible consequence.
-        detail: Option<String>,
-        /// The remedy.
-        hint: Option<String>,
-    },
+    Warning(Reason),
     /// Replication cannot run correctly.
     Error(Stop),
 }
@@ -161,12 +154,12 @@ impl Finding {
 
     /// A risk that does not stop replication. An empty hint is left out.
     pub fn warning(subject: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        let standing = Standing::Warning {
+        let reason = Reason {
             message: message.into(),
             detail: None,
             hint: Some(hint.into()).filter(|hint| !hint.is_empty()),
         };
-        Self::new(subject, standing)
+        Self::new(subject, Standing::Warning(reason))
     }
 
     /// A check that failed.
@@ -187,7 +180,7 @@ impl Finding {
     pub fn detail(mut self, text: impl Into<String>) -> Self {
         match &mut self.standing {
             Standing::Good(_) => {}
-            Standing::Warning { detail, .. } => *detail = Some(text.into()),
+            Standing::Warning(reason) => reason.detail = Some(text.into()),
             Standing::Error(stop) => stop.detail = Some(text.into()),
         }
         self
@@ -235,7 +228,7 @@ impl Finding {
     pub fn stop(&self) -> Option<&Stop> {
         match &self.standing {
             Standing::Error(stop) => Some(stop),
-            Standing::Good(_) | Standing::Warning { .. } => None,
+            Standing::Good(_) | Standing::Warning(_) => None,
         }
     }
 
@@ -243,11 +236,7 @@ impl Finding {
     pub fn parts(&self) -> (&str, Option<&str>, Option<&str>) {
         match &self.standing {
             Standing::Good(message) => (message, None, None),
-            Standing::Warning {
-                message,
-                detail,
-                hint,
-            } => (message, detail.as_deref(), hint.as_deref()),
+            Standing::Warning(one) => (&one.message, one.detail.as_deref(), one.hint.as_deref()),
             Standing::Error(stop) => (&stop.message, stop.detail.as_deref(), stop.hint.as_deref()),
         }
     }
@@ -256,7 +245,7 @@ impl Finding {
     pub fn level(&self) -> &'static str {
         match self.standing {
             Standing::Good(_) => "ok",
-            Standing::Warning { .. } => "warning",
+            Standing::Warning(_) => "warning",
             Standing::Error(_) => "error",
         }
     }

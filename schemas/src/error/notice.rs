@@ -2,16 +2,14 @@
 //!
 //! A notice is not a link: the chain ignores it, and a newer claim clears it.
 
-use super::{Remedy, Stop};
+use super::{Reason, Remedy, Stop};
 
 /// A [`Stop`] as the topic holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// The name of a [`StopKind`](super::StopKind). A reader keeps a name that it does not know.
     pub kind: String,
-    pub message: String,
-    pub detail: Option<String>,
-    pub hint: Option<String>,
+    pub reason: Reason,
     /// It travels in a header. The envelope's decoder derives it from the hint, as the notices of
     /// older producers require, and [`Self::read_remedy_header`] replaces that.
     pub remedy: Remedy,
@@ -28,9 +26,7 @@ impl From<&Stop> for Notice {
     fn from(stop: &Stop) -> Notice {
         Notice {
             kind: stop.kind.name().to_owned(),
-            message: stop.message.clone(),
-            detail: stop.detail.clone(),
-            hint: stop.hint.clone(),
+            reason: stop.into(),
             remedy: stop.facts.remedy,
         }
     }

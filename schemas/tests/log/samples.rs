@@ -214,9 +214,7 @@ pub(crate) fn envelopes() -> Vec<Envelope> {
     let notice = Notice {
         remedy: walbraid_schemas::error::Remedy::Other,
         kind: "disk-full".to_owned(),
-        message: "m".to_owned(),
-        detail: None,
-        hint: Some("H.".to_owned()),
+        reason: walbraid_schemas::error::Reason::parse("m\nHINT:  H."),
     };
     vec![
         envelope(Body::Claim(claim)),

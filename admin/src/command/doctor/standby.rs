@@ -50,7 +50,7 @@ fn explain_feedback(publisher: &mut ServerReport, replay: &Finding) {
 fn convert_finding(found: &Finding) -> Option<DoctorFinding> {
     let level = match found.standing {
         Standing::Good(_) => return None,
-        Standing::Warning { .. } => FindingLevel::Warning,
+        Standing::Warning(_) => FindingLevel::Warning,
         Standing::Error(_) => FindingLevel::Critical,
     };
     let (message, detail, hint) = found.parts();

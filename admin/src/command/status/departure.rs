@@ -3,9 +3,9 @@
 //! It reads only what every role can: the stream's role has no privilege on another stream's state.
 
 use walbraid_schemas::Stop;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::sql::quote::literal;
 use walbraid_subscriber::database::fence::LOCK_CLASS;
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::config::draft::reverse_name;
 use crate::servers::session::Session;

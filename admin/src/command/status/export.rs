@@ -5,8 +5,8 @@ use std::time::{Duration, Instant, SystemTime};
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, advise_on_mark};
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::servers::table_sync::copy_targets::count;
 use crate::stream::export::{describe_end, describe_marks, describe_stop};

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 use walbraid_producer::{FailoverProtection, FailoverState};
-use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_schemas::error::Reason;
 
 use crate::config::Config;
 use crate::servers::startup::refusal::PATIENCE;

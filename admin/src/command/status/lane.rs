@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use indicatif::HumanCount;
 use serde_json::{Value, json};
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::{Lsn, Notice, Stop};
-use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::LaneStatus;
 
 use super::durations::{count_millis, describe_lag};
@@ -195,7 +195,7 @@ impl LaneReport {
             return self.row.reason.clone().map(ReasonSource::Lane);
         }
         if let Some(notice) = &self.notice {
-            return Some(ReasonSource::Producer(notice.into()));
+            return Some(ReasonSource::Producer(notice.reason.clone()));
         }
         if let Some(refusal) = &self.refusal {
             return Some(ReasonSource::Producer(refusal.into()));
@@ -264,7 +264,7 @@ impl LaneReport {
     /// Why no producer reads the slot, as far as that is known.
     pub(super) fn explain_absent_producer(&self) -> Reason {
         match (&self.notice, &self.refusal, &self.away) {
-            (Some(notice), ..) => notice.into(),
+            (Some(notice), ..) => notice.reason.clone(),
             (_, Some(refusal), _) => refusal.into(),
             // It takes its slot when it has what it writes to.
             (.., Some(away)) => {

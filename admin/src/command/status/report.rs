@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use indicatif::HumanBytes;
 use walbraid_producer::log::reader::LaneEnd;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::durations::describe_lag;
 use super::export::ExportReport;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use walbraid_kafka::table_sync::Subscriber;
 use walbraid_producer::log::topic;
-use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_schemas::error::Reason;
 
 use super::durations::count_millis;
 use crate::config::Config;

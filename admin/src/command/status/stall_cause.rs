@@ -2,7 +2,7 @@
 
 use walbraid_producer::source::slot::AWAITED_SLOTS;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_schemas::error::Reason;
 
 use crate::servers::session::Session;
 

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use walbraid_producer::inspect;
 use walbraid_producer::source::standby_server;
 use walbraid_schemas::Stop;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::error::finding::{Finding, Standing};
-use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_wire::STANDBY_SERVER;
 
 use crate::config::Config;

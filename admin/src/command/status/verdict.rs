@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use indicatif::HumanBytes;
-use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_schemas::error::Reason;
 use walbraid_subscriber::store::lanes::stops::StoppedLane;
 use walbraid_subscriber::store::switches::SwitchPhase;
 

@@ -8,7 +8,6 @@ use walbraid_export::{ExportConfig, ExportStatus, ExportStop, ExportWatch};
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::backlog_meter::BacklogMeter;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
@@ -250,7 +249,7 @@ impl<'a> ExportWait<'a> {
             return Ok(());
         };
         let message = format!("the producer stopped before {}: {}", self.lsn, notice.kind);
-        Err(because(message, Reason::from(notice)))
+        Err(because(message, notice.reason.clone()))
     }
 
     async fn describe_timeout(&self) -> Stop {

@@ -11,9 +11,9 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, timeout};
 use walbraid_producer::log::reader;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::LaneStatus;
 use walbraid_subscriber::store::streams::Stream;
 
@@ -256,7 +256,7 @@ impl<'a> SubscriberWait<'a> {
     async fn check_producer_notice(&self) -> Result<Option<String>, Stop> {
         match reader::inspect_within(&self.config.producer.kafka, PATIENCE).await {
             Ok(end) => find_notice(&end).map_or(Ok(None), |notice| {
-                Err(self.describe_producer_stop(&notice.kind, notice.into()))
+                Err(self.describe_producer_stop(&notice.kind, notice.reason.clone()))
             }),
             Err(stop) if refusal::is_definite(stop.kind) => {
                 Err(self.describe_producer_stop(stop.kind.name(), (&stop).into()))

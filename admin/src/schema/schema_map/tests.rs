@@ -28,7 +28,7 @@ fn survey(own: SchemaClaim, other: SchemaClaim) -> SchemaMapSurvey {
 fn summarize(survey: &SchemaMapSurvey, is_ready: bool) -> String {
     let word = |finding: &Finding| match finding.standing {
         Standing::Good(_) => "good",
-        Standing::Warning { .. } => "warning",
+        Standing::Warning(_) => "warning",
         Standing::Error(_) => "error",
     };
     Vec::from_iter(survey.judge(is_ready).iter().map(word)).join(" ")

@@ -210,7 +210,7 @@ impl StreamExamination<'_> {
         };
         let kafka = &self.config.producer.kafka;
         let remedy = inspect::read_remedy(kafka, newest.offset, notice.clone()).await?;
-        Ok((remedy == Remedy::RecreateStream).then(|| notice.message.clone()))
+        Ok((remedy == Remedy::RecreateStream).then(|| notice.reason.message.clone()))
     }
 
     /// Whether a consumer is applying every lane. If not, its backlog need not be readable, since
@@ -261,7 +261,7 @@ fn refuse_if_broken(lanes: &[StoppedLane]) -> Result<(), Stop> {
 mod tests {
     use walbraid_schemas::RECREATE_STREAM;
     use walbraid_schemas::error::BatchPosition;
-    use walbraid_subscriber::store::lanes::reason::Reason;
+    use walbraid_schemas::error::Reason;
 
     use super::*;
     use crate::stream::stream_state::tests::stopped;

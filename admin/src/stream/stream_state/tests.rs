@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use serde_json::json;
 use walbraid_schemas::StopKind;
-use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_schemas::error::Reason;
 
 use super::StreamAnswer::{No, Unknown, Yes};
 use super::*;

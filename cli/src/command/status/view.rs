@@ -15,8 +15,8 @@ use walbraid_admin::servers::table_sync::copy_progress::CopyProgress;
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;
+use walbraid_schemas::error::Reason;
 use walbraid_subscriber::marks::Mark;
-use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::text::LONG_LIST_LINES_MAX;
 use crate::report::hint::qualify_commands;
@@ -148,12 +148,11 @@ pub(super) fn of_schemas(compared: Result<(&[SchemaDifference], Option<&str>), &
 }
 
 fn explain(title: &str, reason: Option<Reason>) -> PageProblem {
-    let reason = reason.unwrap_or_default();
+    let mut reason = reason.unwrap_or_default();
+    reason.hint = reason.hint.as_deref().map(qualify_commands);
     PageProblem {
         title: title.to_owned(),
-        message: reason.message,
-        detail: reason.detail,
-        hint: reason.hint.as_deref().map(qualify_commands),
+        reason,
     }
 }
 

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use walbraid_admin::command::status::health::StreamHealth;
+use walbraid_schemas::error::Reason;
 
 /// The number of rows, and of notes, in one panel.
 const ROWS_MAX: usize = 200;
@@ -31,9 +32,8 @@ pub(crate) struct StreamView {
 #[derive(Serialize)]
 pub(crate) struct PageProblem {
     pub(crate) title: String,
-    pub(crate) message: String,
-    pub(crate) detail: Option<String>,
-    pub(crate) hint: Option<String>,
+    #[serde(flatten)]
+    pub(crate) reason: Reason,
 }
 
 /// One section of the page: notes, a table and a hint.

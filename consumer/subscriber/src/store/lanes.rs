@@ -5,7 +5,6 @@ pub mod copies;
 pub mod layout;
 pub mod peers;
 pub mod progress;
-pub mod reason;
 pub mod recovery;
 pub mod relocation;
 pub mod sessions;

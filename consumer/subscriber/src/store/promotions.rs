@@ -9,9 +9,9 @@ use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::release::ApplyLimit;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::store::lanes::reason::Reason;
 use crate::store::schema;
 use crate::store::streams::StreamEnd;
 

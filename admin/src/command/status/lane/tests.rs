@@ -176,9 +176,7 @@ fn the_first_reason_wins() {
         lane.notice = Some(Notice {
             remedy: walbraid_schemas::error::Remedy::Other,
             kind: "slot-missing".to_owned(),
-            message: "slot \"a\" does not exist".to_owned(),
-            detail: None,
-            hint: Some("Run setup.".to_owned()),
+            reason: Reason::parse("slot \"a\" does not exist\nHINT:  Run setup."),
         });
     };
     check(

@@ -5,13 +5,12 @@ use std::time::{Duration, SystemTime};
 use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::error::{Notice, Stop, StopFacts};
+use walbraid_schemas::error::{Notice, Reason, Stop, StopFacts};
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
 use crate::database::fence::Ownership;
-use crate::store::lanes::reason::Reason;
 use crate::store::lanes::stops;
 
 /// The name of [`LaneState::ProducerStopped`].
@@ -53,7 +52,7 @@ impl LaneState {
         match self {
             Self::Idle | Self::Running => None,
             Self::Retrying { reason } => Some(Reason::of(reason)),
-            Self::ProducerStopped(notice) => Some(notice.into()),
+            Self::ProducerStopped(notice) => Some(notice.reason.clone()),
             Self::Stopped(stop) => Some(stop.into()),
         }
     }

@@ -9,12 +9,12 @@ use crate::config::LaneOrder;
 use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::error::Reason;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::unescaped;
 use crate::store::lanes::layout;
-use crate::store::lanes::reason::Reason;
 use crate::store::lanes::state::PRODUCER_STOPPED;
 
 /// A lane as its row shows it.

@@ -1,14 +1,15 @@
-//! Why a lane is in its state, as one text in its row.
+//! A message with its DETAIL and HINT, for whatever reports a problem without being a [`Stop`].
 //!
-//! Owns the text's form: the message, then DETAIL and HINT each on a line of its own, as PostgreSQL
-//! shows an error. The two functions are a pair. A row that an older version wrote has no such
-//! lines: all of it is the message.
+//! Owns the text that a lane's row stores: the message, then DETAIL and HINT each on a line of its
+//! own, as PostgreSQL shows an error. A text without such lines is all message.
 
-use walbraid_schemas::error::stored_text::{BEFORE_DETAIL, BEFORE_HINT, split_reason};
-use walbraid_schemas::error::{Notice, Stop};
+use serde::Serialize;
 
-/// What is known of the reason.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
+use super::Stop;
+use super::stored_text::{BEFORE_DETAIL, BEFORE_HINT, split_reason};
+
+/// Why something is as it is. The fields' names are stable in JSON.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Serialize)]
 pub struct Reason {
     /// What happened.
     pub message: String,
@@ -56,16 +57,6 @@ impl From<&Stop> for Reason {
             message: stop.message.clone(),
             detail: stop.detail.clone(),
             hint: stop.hint.clone(),
-        }
-    }
-}
-
-impl From<&Notice> for Reason {
-    fn from(notice: &Notice) -> Self {
-        Self {
-            message: notice.message.clone(),
-            detail: notice.detail.clone(),
-            hint: notice.hint.clone(),
         }
     }
 }
