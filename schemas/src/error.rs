@@ -31,11 +31,6 @@ pub const SET_UP_OR_RESYNC: &str = "Check the \"kafka\" settings, and run \"walb
     creates a new stream, or continues a drained one with its slot. If changes were lost with the \
     topic, run \"walbraid resync --all\".";
 
-/// The words for a script of `init` in a hint. A process that finds the file names it instead.
-pub fn name_init_script(server: &str) -> String {
-    format!("init's script for the {server}")
-}
-
 /// An error: what happened, to which object, and what a person can do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stop {

@@ -15,12 +15,6 @@ use std::io;
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 
-/// The message for a server that requests a password when none is configured.
-pub(crate) const NO_PASSWORD: &str = "the server asks for a password and none was given";
-
-/// The message for a session that does not keep its backend or its settings.
-pub(crate) const POOLED: &str = "the server is reached through a pooler that shares sessions";
-
 /// The cause of an [`Error::Unreachable`] whose only host is a standby, when a primary is wanted.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -56,6 +50,8 @@ pub enum Error {
         /// Host and port, or the socket path.
         server: String,
         message: String,
+        /// Whether the server requests a password, and none is configured.
+        lacks_password: bool,
         /// The server's error, if the server rejected the login.
         error: Option<Box<ServerError>>,
     },

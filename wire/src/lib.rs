@@ -25,7 +25,7 @@ mod sql;
 
 pub use error::Error;
 pub use error::classify::{FREE_A_WALSENDER, ServerRole};
-pub use error::remedy::{STANDBY_SERVER, no_pooler};
+pub use error::remedy::{STANDBY_SERVER, no_pooler, use_init_script};
 pub use error::server_error::{ServerError, Severity};
 pub use error::server_version::ServerVersion;
 pub use error::sqlstate::SqlState;

@@ -22,6 +22,7 @@ mod readers;
 pub mod report;
 pub mod retention;
 mod silence;
+pub mod stage_state;
 pub(crate) mod stages;
 mod stall_cause;
 pub mod standby;

@@ -7,27 +7,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use clap::CommandFactory;
+use clap::{Command, CommandFactory};
 use walbraid_admin::operator::options::SqlServer;
-use walbraid_schemas::error::name_init_script;
 
 use super::output::line;
 use crate::args::{CommandLine, GlobalArgs};
 
-/// The texts that precede a command. "The walbraid schema" is none.
-const COMMAND_LEADS: [&str; 6] = ["`", "\"", ": ", "run ", "Run ", "with "];
-
 /// Set if commands need `--config`.
 static CONFIG_OPTION: OnceLock<ConfigOption> = OnceLock::new();
-
-/// For each script that `init` has written beside the configuration: a hint's words, and its file.
-static SCRIPTS: OnceLock<Vec<(String, String)>> = OnceLock::new();
 
 struct ConfigOption {
     /// The configuration's path as a shell word.
     path: String,
-    /// The commands that must be given it.
-    commands: Vec<String>,
+    /// The grammar of the command line, which says what is a command.
+    program: Command,
 }
 
 impl ConfigOption {
@@ -35,10 +28,7 @@ impl ConfigOption {
         let mut pieces = text.split("walbraid ");
         let mut rendered = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
-            let mut words = piece.split(|one: char| one != '-' && !one.is_ascii_lowercase());
-            let word = words.next().unwrap_or_default();
-            let is_command = self.commands.iter().any(|command| command == word)
-                && COMMAND_LEADS.iter().any(|lead| rendered.ends_with(lead));
+            let is_command = !rendered.ends_with(is_name_character) && self.starts_command(piece);
             rendered.push_str("walbraid ");
             if is_command {
                 rendered.extend(["--config ", self.path.as_str(), " "]);
@@ -47,6 +37,23 @@ impl ConfigOption {
         }
         rendered
     }
+
+    /// Whether the first words name a command, and its subcommand if it has any.
+    fn starts_command(&self, text: &str) -> bool {
+        let mut words = text.split(|one| !is_name_character(one));
+        let mut command = &self.program;
+        while command.has_subcommands() {
+            match words.next().and_then(|word| command.find_subcommand(word)) {
+                Some(subcommand) => command = subcommand,
+                None => return false,
+            }
+        }
+        true
+    }
+}
+
+fn is_name_character(one: char) -> bool {
+    one.is_alphanumeric() || matches!(one, '-' | '_')
 }
 
 /// The file of a server's script.
@@ -57,33 +64,27 @@ pub(crate) fn locate_script(configuration: &Path, server: SqlServer) -> PathBuf 
 /// Notes the configuration of this process. Called once.
 pub(crate) fn use_configuration(shared: &GlobalArgs) {
     let (file, default) = (shared.file(), GlobalArgs::default_file());
-    let find_script = |server: SqlServer| {
+    for server in [SqlServer::Publisher, SqlServer::Subscriber] {
         let script = locate_script(&file, server);
-        (script.is_file()).then(|| (name_init_script(server.name()), shell_word(&script)))
-    };
-    let servers = [SqlServer::Publisher, SqlServer::Subscriber];
-    SCRIPTS.get_or_init(|| servers.into_iter().filter_map(find_script).collect());
+        if script.is_file() {
+            walbraid_wire::use_init_script(server.name(), shell_word(&script));
+        }
+    }
     let is_other = match fs::canonicalize(default) {
         Ok(default) => fs::canonicalize(&file).ok() != Some(default),
         Err(_) => file.is_file(),
     };
     if is_other {
-        let command_line = CommandLine::command();
-        let commands = command_line.get_subcommands();
-        let names = commands.map(|command| command.get_name().to_owned());
         CONFIG_OPTION.get_or_init(|| ConfigOption {
             path: shell_word(&file),
-            commands: names.collect(),
+            program: CommandLine::command(),
         });
     }
 }
 
-/// Adds `--config` to the commands in `text`, if they need it, and names the scripts' files.
+/// Adds `--config` to the commands in `text`, if they need it.
 pub(crate) fn qualify_commands(text: &str) -> String {
-    let text =
-        (CONFIG_OPTION.get()).map_or_else(|| text.to_owned(), |one| one.add_to_commands(text));
-    let scripts = SCRIPTS.get().into_iter().flatten();
-    scripts.fold(text, |text, (words, file)| text.replace(words, file))
+    (CONFIG_OPTION.get()).map_or_else(|| text.to_owned(), |one| one.add_to_commands(text))
 }
 
 /// Prints a line that recommends commands.
@@ -104,13 +105,17 @@ mod tests {
     fn only_commands_get_the_configuration() {
         let config = ConfigOption {
             path: "b.toml".to_owned(),
-            commands: ["schema", "mark-synced", "skip"].map(str::to_owned).into(),
+            program: CommandLine::command(),
         };
         for (hint, is_command) in [
             ("Run `walbraid schema apply`.", true),
             ("Run walbraid mark-synced.", true),
             ("Or run: walbraid skip --lsn 0/1", true),
+            ("Then walbraid check shows the effect.", true),
             ("Drop the walbraid schema.", false),
+            ("Do it with walbraid schema locked.", false),
+            ("Role \"my_walbraid status\" lacks it.", false),
+            ("Run walbraid near the brokers.", false),
             ("See \"walbraid help x\".", false),
             ("Run \"walbraid --config a.toml skip\".", false),
         ] {

@@ -6,10 +6,10 @@
 
 use walbraid_schemas::{RECREATE_STREAM, Stop, StopKind};
 
+use crate::error::Error;
 use crate::error::remedy::name_url_key;
 use crate::error::server_error::{ServerError, Severity};
 use crate::error::sqlstate::SqlState;
-use crate::error::{Error, POOLED};
 
 /// The hint for a server that has no free walsender.
 pub const FREE_A_WALSENDER: &str = "Raise max_wal_senders, or terminate a walsender that is not \
@@ -119,7 +119,6 @@ impl ServerError {
             "08P01" => {
                 self.ends_session() && self.routine.is_none()
                     || self.message.contains("startup parameter")
-                    || self.message == POOLED
             }
             // A prepared statement is missing or exists already, so the backend is shared.
             "26000" | "42P05" => true,

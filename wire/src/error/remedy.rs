@@ -7,11 +7,12 @@
 //! Errors are identified by SQLSTATE. Those that share one are told apart by text that the server
 //! does not translate, such as the name of a routine or a file.
 
-use walbraid_schemas::error::name_init_script;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
+use crate::error::Error;
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
-use crate::error::{Error, NO_PASSWORD};
 
 /// The server name that makes a hint refer to `publisher.standby_url`.
 pub const STANDBY_SERVER: &str = "standby";
@@ -20,6 +21,15 @@ pub const STANDBY_SERVER: &str = "standby";
 const ROLE_LOOKUP: &str = "InitializeSessionUserId";
 /// The server's function that checks the CONNECT privilege.
 const CONNECT_CHECK: &str = "CheckMyDatabase";
+
+/// The files of `init`'s scripts that this process has found, by server.
+static INIT_SCRIPTS: Mutex<BTreeMap<&str, String>> = Mutex::new(BTreeMap::new());
+
+/// Makes the hint for a refused login to `side` name the file of `init`'s script.
+pub fn use_init_script(side: &'static str, file: String) {
+    let mut scripts = INIT_SCRIPTS.lock().unwrap_or_else(PoisonError::into_inner);
+    scripts.insert(side, file);
+}
 
 impl Error {
     /// The hint for this error, if one is known. `side` is "publisher" or "subscriber", and `url`
@@ -31,9 +41,13 @@ impl Error {
                 "Check host and port in {url}, and that the server is running and accepts \
                  connections."
             ),
-            Error::Authentication { message, error, .. } => match error {
+            Error::Authentication {
+                lacks_password,
+                error,
+                ..
+            } => match error {
                 Some(error) => refused(error, side, url)?,
-                None if message == NO_PASSWORD => format!(
+                None if *lacks_password => format!(
                     "Set the password in a passfile (~/.pgpass, readable by its owner only), in \
                      PGPASSWORD, or in {url}.{}",
                     suggest_script(side)
@@ -102,10 +116,12 @@ fn suggest_script(side: &str) -> String {
     if !matches!(side, "publisher" | "subscriber") {
         return String::new();
     }
+    let scripts = INIT_SCRIPTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let file = scripts.get(side).cloned();
+    let script = file.unwrap_or_else(|| format!("init's script for the {side}"));
     format!(
-        " If this is the first login, have an administrator run {}, which prepares the role. \
-         \"walbraid init --print-sql {side}\" prints it.",
-        name_init_script(side)
+        " If this is the first login, have an administrator run {script}, which prepares the \
+         role. \"walbraid init --print-sql {side}\" prints it."
     )
 }
 
@@ -168,23 +184,24 @@ mod tests {
             error.routine = routine.map(str::to_owned);
             Error::from(error)
         };
-        let refused = |message: &str| Error::Authentication {
+        let refused = |lacks_password| Error::Authentication {
             server: "a:1".to_owned(),
-            message: message.to_owned(),
+            message: String::new(),
+            lacks_password,
             error: None,
         };
         check(&server("28P01", "", None), Some("PGPASSWORD"));
-        check(&refused(NO_PASSWORD), Some("passfile"));
+        check(&refused(true), Some("passfile"));
         for error in [
             server("28P01", "", None),
             server("28000", "", Some(ROLE_LOOKUP)),
             server("42501", "", Some(CONNECT_CHECK)),
-            refused(NO_PASSWORD),
+            refused(true),
         ] {
             check(&error, Some("run init's script for the publisher"));
             assert!(suggest(&error, "server").is_some_and(|remedy| !remedy.contains("init")));
         }
-        check(&refused("another method"), None);
+        check(&refused(false), None);
         check(
             &server("28000", "Rolle »a« existiert nicht", Some(ROLE_LOOKUP)),
             Some("Create the role"),

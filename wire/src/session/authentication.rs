@@ -11,7 +11,7 @@ use postgres_protocol::authentication::sasl::{
 };
 use postgres_protocol::message::frontend;
 
-use crate::error::{Error, NO_PASSWORD};
+use crate::error::Error;
 use crate::net::link::ServerLink;
 use crate::options::connect_options::{ChannelBinding, ConnectOptions};
 
@@ -201,7 +201,12 @@ impl<'a> Authentication<'a> {
     fn password(&self) -> Result<&str, Error> {
         match self.password.as_deref() {
             Some(password) if !password.is_empty() => Ok(password),
-            _ => Err(self.refuse(NO_PASSWORD)),
+            _ => Err(Error::Authentication {
+                server: self.server.clone(),
+                message: "the server asks for a password and none was given".to_owned(),
+                lacks_password: true,
+                error: None,
+            }),
         }
     }
 
@@ -219,6 +224,7 @@ impl<'a> Authentication<'a> {
         Error::Authentication {
             server,
             message: message.to_owned(),
+            lacks_password: false,
             error: None,
         }
     }

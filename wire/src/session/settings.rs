@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use postgres_protocol::escape::escape_literal;
 
 use crate::error::Error;
-use crate::error::server_error::ServerError;
+use crate::error::server_error::{ServerError, Severity};
 use crate::error::sqlstate::SqlState;
 use crate::session::connection::{Connection, TextRow};
 use crate::session::replica_mode::{REPLICATION_ROLE, set_replication_role};
@@ -100,10 +100,11 @@ fn take_last_row(mut rows: Vec<TextRow>) -> Result<TextRow, Error> {
         .ok_or_else(|| Error::Protocol("a query for session settings returned no row".to_owned()))
 }
 
-/// Has the SQLSTATE with which poolers themselves reject what they do not support.
+/// Has the SQLSTATE and the severity with which poolers themselves reject what they do not support.
 fn pooled(detail: String) -> Error {
-    let message = crate::error::POOLED.to_owned();
+    let message = "the server is reached through a pooler that shares sessions".to_owned();
     let mut error = ServerError::with_message(SqlState::PROTOCOL_VIOLATION, message);
+    error.severity = Severity::Fatal;
     error.detail = Some(detail);
     error.into()
 }

@@ -240,6 +240,7 @@ impl StartupExchange {
             return Error::Authentication {
                 server,
                 message,
+                lacks_password: false,
                 error: Some(error),
             };
         }

@@ -8,6 +8,7 @@ use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, advise_on_mark};
 use walbraid_schemas::error::Reason;
 use walbraid_schemas::{Lsn, Stop};
 
+use super::stage_state::StageState;
 use crate::servers::table_sync::copy_targets::count;
 use crate::stream::export::{describe_end, describe_marks, describe_stop};
 use crate::text::time::rfc3339;
@@ -59,7 +60,7 @@ impl ExportReport {
         loop {
             let has_work = self.measure_lag(link_lsn) > Some(0) || self.count_pending() > 0;
             let quiet = watch.measure_quiet_time();
-            if !has_work || quiet < Some(STALL_TIME) || matches!(self.state(), "stopped" | "down") {
+            if !has_work || quiet < Some(STALL_TIME) || self.state().needs_operator() {
                 return Ok(());
             } else if began.elapsed() >= STALL_CONFIRMATION {
                 self.stalled_for = quiet;
@@ -70,16 +71,16 @@ impl ExportReport {
         }
     }
 
-    pub fn state(&self) -> &'static str {
+    pub fn state(&self) -> StageState {
         match &self.status.stop {
-            _ if self.has_ended() => "stopped",
-            Some(stop) if !stop.is_retrying => "stopped",
-            _ if !self.has_exporter => "down",
-            Some(_) => "retrying",
-            None if self.stalled_for.is_some() => "stalled",
-            None if self.status.exported_lsn.is_none() => "starting",
-            None if self.count_pending() > 0 => "copying",
-            None => "running",
+            _ if self.has_ended() => StageState::Stopped,
+            Some(stop) if !stop.is_retrying => StageState::Stopped,
+            _ if !self.has_exporter => StageState::Down,
+            Some(_) => StageState::Retrying,
+            None if self.stalled_for.is_some() => StageState::Stalled,
+            None if self.status.exported_lsn.is_none() => StageState::Starting,
+            None if self.count_pending() > 0 => StageState::Copying,
+            None => StageState::Running,
         }
     }
 
@@ -134,7 +135,7 @@ impl ExportReport {
         });
         json!({
             "topic_prefix": self.prefix,
-            "state": self.state(),
+            "state": self.state().name(),
             "exported_lsn": status.exported_lsn,
             "lag_bytes": self.measure_lag(link_lsn),
             "last_commit_time": status.commit_time.map(rfc3339),
@@ -196,7 +197,7 @@ impl ExportReport {
         marks_max: usize,
     ) -> Vec<String> {
         let status = &self.status;
-        let mut facts = vec![self.state().to_owned(), count(status.tables.len())];
+        let mut facts = vec![self.state().to_string(), count(status.tables.len())];
         let position = status.exported_lsn.filter(|_| is_verbose);
         facts.extend(position.map(|lsn| format!("exported up to {lsn}")));
         let lag = self.measure_lag(link_lsn).map(HumanBytes);

@@ -15,6 +15,7 @@ use walbraid_subscriber::store::lanes::status::LaneStatus;
 
 use super::durations::{count_millis, describe_lag};
 use super::prepared::PreparedSummary;
+use super::stage_state::StageState;
 use crate::stream::stream_state::StreamAnswer;
 use crate::text::time;
 
@@ -125,7 +126,7 @@ fn advise_start(message: &str, commands: &str) -> Reason {
 pub(super) fn unknown_row(lane: u32) -> LaneStatus {
     LaneStatus {
         lane,
-        state: "unknown".to_owned(),
+        state: StageState::Unknown.to_string(),
         since: SystemTime::UNIX_EPOCH,
         reason: None,
         stop_kind: None,
@@ -146,28 +147,32 @@ impl LaneReport {
     }
 
     /// The state: see the module's text.
-    pub fn state(&self) -> &str {
+    pub fn state(&self) -> StageState {
         if self.row.stop_kind.is_some() || self.notice.is_some() || self.refusal.is_some() {
-            "stopped"
+            StageState::Stopped
         } else if self.producer == StreamAnswer::No
             || self.consumer == StreamAnswer::No && !self.is_between_attempts()
         {
-            "down"
+            StageState::Down
         } else if self.unheard().is_some()
             || self.waits_for().is_some()
             || self.lags_behind().is_some()
         {
-            "retrying"
+            StageState::Retrying
         } else {
-            &self.row.state
+            self.stored_state()
         }
+    }
+
+    fn stored_state(&self) -> StageState {
+        StageState::of_row(&self.row)
     }
 
     /// Whether the consumer has released the lane only until its next attempt. That is assumed
     /// while the row is recent, or while Kafka is unreachable.
     fn is_between_attempts(&self) -> bool {
         let is_recent = self.row.age < Duration::from_millis(UNHEARD_MS);
-        (is_recent || self.kafka_is_away) && self.row.state == "retrying"
+        (is_recent || self.kafka_is_away) && self.stored_state() == StageState::Retrying
     }
 
     /// For how long the consumer, whose sessions are there, has not written the lane's row.
@@ -179,14 +184,15 @@ impl LaneReport {
     /// What is away, while the consumer knows of no trouble and yet something waits: the producer
     /// may need what the consumer does not.
     fn waits_for(&self) -> Option<&str> {
-        let waits = self.row.state == "running" && self.lag_bytes() != Some(0);
+        let waits = self.stored_state() == StageState::Running && self.lag_bytes() != Some(0);
         self.away.as_deref().filter(|_| waits)
     }
 
     /// For how long the producer has not followed, while the consumer knows of no trouble.
     fn lags_behind(&self) -> Option<Duration> {
+        let is_running = self.stored_state() == StageState::Running;
         self.silent
-            .filter(|_| self.row.state == "running" || self.consumer == StreamAnswer::Unknown)
+            .filter(|_| is_running || self.consumer == StreamAnswer::Unknown)
     }
 
     /// Why it is in that state, where there is more to say.
@@ -347,7 +353,7 @@ impl LaneReport {
         json!({
             "stream": stream,
             "lane": row.lane,
-            "state": self.state(),
+            "state": self.state().name(),
             "since": self.known(row.since).map(time::rfc3339),
             "reason": why.as_ref().map(ReasonSource::text),
             "detail": told.and_then(|told| told.detail.as_ref()),
@@ -373,11 +379,13 @@ impl LaneReport {
 
     /// When the state began. The row's time counts only if the row is what sets the state.
     fn since(&self) -> Option<SystemTime> {
-        let (row, state) = (&self.row, self.state());
-        let was_released =
-            state == "down" && self.consumer == StreamAnswer::No && row.state == "idle";
-        let is_from_row = row.stop_kind.is_some() || state == row.state || was_released;
-        self.known(row.since).filter(|_| is_from_row)
+        let state = self.state();
+        let stored = self.stored_state();
+        let was_released = state == StageState::Down
+            && self.consumer == StreamAnswer::No
+            && stored == StageState::Idle;
+        let is_from_row = self.row.stop_kind.is_some() || state == stored || was_released;
+        self.known(self.row.since).filter(|_| is_from_row)
     }
 
     /// The values under [`LANE_HEADINGS`].
@@ -386,7 +394,7 @@ impl LaneReport {
         let consumer = self.member().or(self.known("none"));
         [
             self.row.lane.to_string(),
-            self.state().to_owned(),
+            self.state().to_string(),
             self.since()
                 .map_or_else(|| "unknown".to_owned(), time::rfc3339),
             describe_lag(self.lag_ms().map(Duration::from_millis), self.lag_bytes()),

@@ -161,7 +161,7 @@ impl StreamReport<'_> {
     pub fn summarize_lanes(&self) -> Option<String> {
         let mut states = BTreeMap::<&str, usize>::new();
         for lane in &self.lanes {
-            *states.entry(lane.state()).or_default() += 1;
+            *states.entry(lane.state().name()).or_default() += 1;
         }
         let describe = |(state, count)| format!("{count} {state}");
         let states = Vec::from_iter(states.iter().map(describe)).join(", ");

@@ -14,6 +14,7 @@ use super::durations::describe_time;
 use super::export::ExportReport;
 use super::lane::LaneReport;
 use super::report::StreamReport;
+use super::stage_state::StageState;
 use crate::command::status::health::StreamHealth;
 use crate::schema::drift::DRIFT_HINT;
 use crate::servers::subscriber::delay::describe_delay;
@@ -52,13 +53,14 @@ enum ProblemKind {
 
 impl ProblemKind {
     /// For the state of a lane or of the export.
-    fn of_state(state: &str) -> Option<Self> {
+    fn of_state(state: StageState) -> Option<Self> {
+        use StageState::{Idle, Retrying, Stalled, Starting};
         match state {
-            "running" | "copying" => None,
-            "stopped" => Some(Self::Stopped),
-            "down" => Some(Self::Down),
-            "unknown" => Some(Self::Unknown),
-            _ => Some(Self::Delayed),
+            StageState::Running | StageState::Copying => None,
+            StageState::Stopped => Some(Self::Stopped),
+            StageState::Down => Some(Self::Down),
+            StageState::Unknown => Some(Self::Unknown),
+            Idle | Retrying | Stalled | Starting => Some(Self::Delayed),
         }
     }
 }
@@ -126,10 +128,8 @@ impl StreamVerdict {
                 Some(warning.into()),
             );
         } else {
-            verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
-        }
-        if let Some(subscriber) = &report.subscriber {
-            verdict.note_causes(&subscriber.stopped);
+            let stopped = report.subscriber.as_ref().map(|one| &one.stopped[..]);
+            verdict.judge_lanes(&report.lanes, stopped);
         }
         verdict.judge_servers(report);
         verdict.judge_lags(report);
@@ -241,23 +241,19 @@ impl StreamVerdict {
         }
     }
 
-    /// Gives the problems of lanes that stopped at a transaction their causes.
-    fn note_causes(&mut self, stopped: &[StoppedLane]) {
-        for problem in &mut self.problems {
-            let lane = stopped
-                .iter()
-                .find(|lane| lane.row.reason == problem.reason);
-            let failed = lane.and_then(|lane| lane.facts.transaction.as_ref());
-            problem.cause = failed.map(|failed| failed.cause.clone());
-        }
-    }
-
-    fn judge_lanes(&mut self, lanes: &[LaneReport], has_subscriber: bool) {
+    /// `stopped` is `None` without a subscriber.
+    fn judge_lanes(&mut self, lanes: &[LaneReport], stopped: Option<&[StoppedLane]>) {
         for group in LaneGroup::collect(lanes) {
             match ProblemKind::of_state(group.state) {
                 // The subscriber is reported as unavailable or not queried, or there is none.
-                Some(ProblemKind::Unknown) if !has_subscriber => {}
-                Some(kind) => self.add(kind, group.title(lanes.len()), group.reason),
+                Some(ProblemKind::Unknown) if stopped.is_none() => {}
+                Some(kind) => self.problems.push(StreamProblem {
+                    kind,
+                    title: group.title(lanes.len()),
+                    cause: group.find_cause(stopped.unwrap_or_default()),
+                    reason: group.reason,
+                    is_listed: false,
+                }),
                 None => {}
             }
         }
@@ -315,7 +311,7 @@ impl StreamVerdict {
         if limit.is_zero() || report.ends.is_err() {
             return;
         }
-        let is_working = |state: &str| ProblemKind::of_state(state).is_none();
+        let is_working = |state| ProblemKind::of_state(state).is_none();
         let is_silent = report.producer_lag.is_some_and(|lag| lag.silent.is_some());
         if report.state.is_producer_alive() == StreamAnswer::Yes && !is_silent {
             let cause = report.explain_stall();
@@ -530,17 +526,17 @@ impl StreamVerdict {
 }
 
 /// Lanes that have the same state for the same reason.
-struct LaneGroup<'a> {
-    numbers: Vec<String>,
-    state: &'a str,
+struct LaneGroup {
+    numbers: Vec<u32>,
+    state: StageState,
     reason: Option<Reason>,
 }
 
-impl<'a> LaneGroup<'a> {
-    fn collect(lanes: &'a [LaneReport]) -> Vec<Self> {
+impl LaneGroup {
+    fn collect(lanes: &[LaneReport]) -> Vec<Self> {
         let mut groups: Vec<Self> = Vec::new();
         for lane in lanes {
-            let (number, state, reason) = (lane.row.lane.to_string(), lane.state(), lane.explain());
+            let (number, state, reason) = (lane.row.lane, lane.state(), lane.explain());
             let is_same = |group: &&mut Self| group.state == state && group.reason == reason;
             match groups.iter_mut().find(is_same) {
                 Some(group) => group.numbers.push(number),
@@ -554,9 +550,16 @@ impl<'a> LaneGroup<'a> {
         groups
     }
 
+    /// The stored cause, if these lanes have stopped at a transaction.
+    fn find_cause(&self, stopped: &[StoppedLane]) -> Option<String> {
+        let lane = (stopped.iter()).find(|one| self.numbers.contains(&one.row.lane))?;
+        let failed = lane.facts.transaction.as_ref()?;
+        (self.state == StageState::Stopped).then(|| failed.cause.clone())
+    }
+
     fn title(&self, lane_count: usize) -> String {
         let state = self.state;
-        match &self.numbers[..] {
+        match &Vec::from_iter(self.numbers.iter().map(u32::to_string))[..] {
             [only] => format!("lane {only} is {state}"),
             all if all.len() == lane_count => format!("all {lane_count} lanes are {state}"),
             some => format!("lanes {} are {state}", some.join(", ")),
@@ -567,8 +570,9 @@ impl<'a> LaneGroup<'a> {
 /// Describes the activity of running lanes, such as the progress of a large transaction.
 pub fn describe_activity(lanes: &[LaneReport]) -> Vec<String> {
     let groups = LaneGroup::collect(lanes).into_iter();
-    let describe = |group: LaneGroup<'_>| {
-        let reason = group.reason.as_ref().filter(|_| group.state == "running")?;
+    let describe = |group: LaneGroup| {
+        let is_running = group.state == StageState::Running;
+        let reason = group.reason.as_ref().filter(|_| is_running)?;
         Some(format!("{}: {}", group.title(lanes.len()), reason.text()))
     };
     groups.filter_map(describe).collect()

@@ -63,7 +63,7 @@ pub(super) fn check(
         .iter()
         .map(|lane| (format!("lane {}", lane.row.lane), lane.state()));
     let mut parts = lanes.chain(export.map(|export| ("the export".to_owned(), export.state())));
-    match parts.find(|(_, state)| matches!(*state, "stopped" | "down")) {
+    match parts.find(|(_, state)| state.needs_operator()) {
         Some((part, state)) if options.check => {
             let message = format!("{part} is {state}");
             Err(Stop::new(StopKind::PipelineStopped, message).hint("The report shows the reason."))

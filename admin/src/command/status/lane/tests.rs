@@ -114,7 +114,7 @@ fn the_first_reason_wins() {
         let mut lane = lane();
         change(&mut lane);
         let why = lane.why().map(|why| why.text());
-        assert_eq!((lane.state(), why.as_deref()), (state, reason));
+        assert_eq!((lane.state().name(), why.as_deref()), (state, reason));
     };
     check(|_| {}, "running", None);
     check(

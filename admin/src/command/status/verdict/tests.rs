@@ -147,7 +147,7 @@ fn equal_problems_of_lanes_are_one_and_the_worst_is_first() {
             change(lane);
         }
         let mut verdict = StreamVerdict::default();
-        verdict.judge_lanes(&lanes, true);
+        verdict.judge_lanes(&lanes, Some(&[]));
         verdict.problems.sort_by_key(|problem| problem.kind);
         let found = Vec::from_iter(verdict.problems.iter().map(StreamProblem::summarize));
         assert_eq!(found, expected);
@@ -206,8 +206,8 @@ fn a_failed_transaction_is_summarized_by_its_stored_cause() {
         .at_transaction(failed)
         .facts;
     let (row, mut verdict) = (lane.row.clone(), StreamVerdict::default());
-    verdict.judge_lanes(&[lane], true);
-    verdict.note_causes(&[StoppedLane { row, facts }]);
+    stop(&mut lane, "other words");
+    verdict.judge_lanes(&[lane], Some(&[StoppedLane { row, facts }]));
     let summary = verdict.explain();
     assert_eq!(summary.as_deref(), Some("lane 0 is stopped: null value"));
 }
