@@ -2,6 +2,7 @@
 
 mod metrics;
 mod monitor;
+mod sections;
 mod serve;
 mod text;
 mod view;

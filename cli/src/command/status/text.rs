@@ -1,26 +1,20 @@
 //! The text form of a report: the verdict, one row per lane, and then the details.
 
-use std::time::Duration;
-
 use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
 use walbraid_admin::command::status::{SubscriberStatus, marks, table_sync};
-use walbraid_admin::config::StreamServers;
 use walbraid_admin::schema::ddl::reports;
 use walbraid_admin::schema::drift::DRIFT_HINT;
 use walbraid_admin::servers::table_sync::copy_progress::{CopyProgress, describe};
-use walbraid_admin::servers::table_sync::copy_targets::list;
 use walbraid_admin::text::printable;
 use walbraid_admin::text::time::rfc3339;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_subscriber::marks::Mark;
 
+use super::sections::{StatusFact, StatusSection, list_sections};
 use crate::report::hint::{advice, qualify_commands};
 use crate::report::output::{self, block, line};
-
-/// The lags of the stages are listed if one is at least this long.
-const STAGE_LAG_MIN: Duration = Duration::from_secs(5);
 
 /// The length of each list, such as those of copies and of marks.
 const LIST_LINES_MAX: usize = 4;
@@ -33,8 +27,7 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     advice(verdict.headline(report));
     line("");
     // Without a subscriber, a lane has nothing to show but the trouble of its producer.
-    let has_lanes = report.config.lone_export().is_none();
-    if has_lanes {
+    if report.config.lone_export().is_none() {
         print_table(LANE_HEADINGS, report.lanes.iter().map(LaneReport::cells));
     }
     if is_verbose {
@@ -47,102 +40,56 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     for paragraph in errors.chain(describe_activity(&report.lanes)) {
         print_paragraph(&paragraph);
     }
-    line(format_args!(
-        "servers: {}",
-        StreamServers::of(report.config).describe()
-    ));
-    line(format_args!("producer: {}", report.describe_producer()));
-    let map = report.config.schema_map();
-    if !map.is_empty() {
-        line(format_args!("schemas: {map}"));
-    }
-    if let Some(closed) = (report.subscriber.as_ref()).and_then(|one| one.closure.as_ref()) {
-        line(format_args!("closed: {closed}"));
-    }
-    if let Some(state) = report.failover.describe() {
-        line(format_args!("failover: {state}"));
-        for reason in report.failover.list_reasons() {
-            print_indented(&reason.text());
-        }
-    }
-    if let Some(standby) = &report.standby {
-        line(format_args!("standby: {}", standby.describe()));
-        for reason in standby.list_warnings() {
-            print_indented(&reason.text());
-        }
-    }
-    print_retention(report, is_verbose);
-    if let Some(publisher) = &report.publisher {
-        let mut left_out = Vec::from_iter(publisher.left_out.iter().map(ToString::to_string));
-        left_out.retain(|table| !publisher.excluded.contains(table));
-        for (label, names) in [("left out", &left_out), ("excluded", &publisher.excluded)] {
-            if !names.is_empty() {
-                line(format_args!("{label}: {}", printable(&list(names))));
+    let lines_max = if output::is_unabridged(is_verbose) {
+        LONG_LIST_LINES_MAX
+    } else {
+        LIST_LINES_MAX
+    };
+    for section in list_sections(report) {
+        match section {
+            StatusSection::Servers(servers) => {
+                line(format_args!("servers: {}", servers.describe()));
+            }
+            StatusSection::Fact(fact) => print_fact(&fact, is_verbose),
+            StatusSection::Lanes => print_lane_notes(report, lines_max),
+            StatusSection::Copies(Some(one)) => print_copies(&one.copies, lines_max),
+            StatusSection::Marks(Some(one)) => print_marks(&one.marks, &one.copies, lines_max),
+            StatusSection::Reports(Some(one)) => print_reports(one, is_verbose, lines_max),
+            // The verdict says that the subscriber was not reached.
+            StatusSection::Copies(None)
+            | StatusSection::Marks(None)
+            | StatusSection::Reports(None) => {}
+            StatusSection::Export(export) => {
+                let lines = export.describe(report.topic_lsn(), is_verbose, lines_max);
+                lines.iter().for_each(advice);
             }
         }
     }
-    let is_lagging = |(_, lag): &(&str, Option<Duration>)| *lag >= Some(STAGE_LAG_MIN);
-    if is_verbose || report.list_stage_lags().iter().any(is_lagging) {
-        line(format_args!(
-            "lag by stage: {}",
-            report.describe_stage_lags()
-        ));
+}
+
+fn print_fact(fact: &StatusFact, is_verbose: bool) {
+    if is_verbose || !fact.is_routine {
+        line(format_args!("{}: {}", fact.label, fact.summary));
     }
-    if let Some(summary) = report.summarize_lanes().filter(|_| has_lanes) {
-        line(summary);
+    for text in &fact.exceptions {
+        line(format_args!("  {text}"));
     }
+    for warning in &fact.warnings {
+        print_indented(&warning.text());
+    }
+}
+
+fn print_lane_notes(report: &StreamReport<'_>, lines_max: usize) {
+    report.summarize_lanes().iter().for_each(line);
     for lane in &report.lanes {
         for (number, text) in lane.prepared.lines().iter().enumerate() {
             let start = if number == 0 { "prepared: " } else { "  " };
             line(format_args!("{start}{text}"));
         }
     }
-    let lines_max = match output::is_unabridged(is_verbose) {
-        true => LONG_LIST_LINES_MAX,
-        false => LIST_LINES_MAX,
-    };
     if let Some(subscriber) = &report.subscriber {
-        print_subscriber(subscriber, is_verbose, lines_max);
-    }
-    if let Some(export) = &report.export {
-        let lines = export.describe(report.topic_lsn(), is_verbose, lines_max);
-        lines.iter().for_each(advice);
-    }
-}
-
-fn print_subscriber(subscriber: &SubscriberStatus, is_verbose: bool, lines_max: usize) {
-    subscriber.schema_change.iter().for_each(line);
-    (subscriber.copies.indexes.iter().take(lines_max)).for_each(line);
-    print_copies(&subscriber.copies, lines_max);
-    line(format_args!(
-        "rows: {}",
-        subscriber.scrub.describe_comparison()
-    ));
-    for text in subscriber.scrub.describe_omitted() {
-        line(format_args!("  {text}"));
-    }
-    line(format_args!(
-        "scrub: {}",
-        subscriber.scrub.describe_activity()
-    ));
-    print_marks(&subscriber.marks, &subscriber.copies, lines_max);
-    print_reports(&subscriber.reports, lines_max);
-    let notes = reports::describe_first(&subscriber.schema_notes, "", lines_max);
-    notes.iter().for_each(advice);
-    for report in subscriber.reports.iter().filter(|_| is_verbose) {
-        if let Some(sql) = report.find_statements() {
-            line(format_args!("-- For {}:", report.object));
-            block(sql);
-        }
-    }
-}
-
-fn print_retention(report: &StreamReport<'_>, is_verbose: bool) {
-    if is_verbose || report.retention.as_ref().is_none_or(|one| one.is_limited()) {
-        line(format_args!("retention: {}", report.describe_retention()));
-    }
-    for warning in report.list_retention_warnings() {
-        print_indented(&warning.text());
+        subscriber.schema_change.iter().for_each(line);
+        (subscriber.copies.indexes.iter().take(lines_max)).for_each(line);
     }
 }
 
@@ -178,13 +125,22 @@ fn print_table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [
     line("");
 }
 
-fn print_reports(reports: &[DdlReport], lines_max: usize) {
+fn print_reports(subscriber: &SubscriberStatus, is_verbose: bool, lines_max: usize) {
+    let reports = &subscriber.reports;
     let lines = reports::describe_first(reports, "", lines_max);
     lines.iter().for_each(advice);
     if reports.iter().any(DdlReport::is_drift) {
         advice(format_args!("HINT:  {DRIFT_HINT}"));
     } else if reports.iter().any(|report| report.is_compared) {
         advice("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
+    }
+    let notes = reports::describe_first(&subscriber.schema_notes, "", lines_max);
+    notes.iter().for_each(advice);
+    for report in reports.iter().filter(|_| is_verbose) {
+        if let Some(sql) = report.find_statements() {
+            line(format_args!("-- For {}:", report.object));
+            block(sql);
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! Turns a report into what the status page shows.
 //!
-//! The page has no login, so a schema difference is shown without its values: a function's body or
-//! a default can contain a secret.
+//! The page has no login, so it omits values: those of a schema difference, the SQL of deferred
+//! statements, and the ids of prepared transactions. A function's body or a default can contain a
+//! secret.
 
 use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
 use walbraid_admin::command::status::health::StreamHealth;
@@ -9,7 +10,6 @@ use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport};
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
 use walbraid_admin::command::status::{SubscriberStatus, marks, table_sync};
-use walbraid_admin::config::StreamServers;
 use walbraid_admin::schema::ddl::reports::MANUAL_REMEDY;
 use walbraid_admin::servers::table_sync::copy_progress::CopyProgress;
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
@@ -18,6 +18,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::error::Reason;
 use walbraid_subscriber::marks::Mark;
 
+use super::sections::{StatusFact, StatusSection, list_sections};
 use super::text::LONG_LIST_LINES_MAX;
 use crate::report::hint::qualify_commands;
 use crate::report::page::{MetricTotals, PagePanel, PageProblem, StreamView};
@@ -42,71 +43,55 @@ pub(super) fn measure(report: Option<&StreamReport<'_>>) -> MetricTotals {
 
 pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
     let verdict = StreamVerdict::judge(report);
-    let retained = report
-        .retained_bytes()
-        .map(|bytes| HumanBytes(bytes).to_string());
     let problems = (verdict.problems.iter()).map(|one| explain(&one.title, one.reason.clone()));
     let mut view = StreamView {
         health: verdict.health(),
         reason: verdict.explain(),
-        facts: vec![
-            ("Lag", report.describe_lag()),
-            ("Lag by stage", report.describe_stage_lags()),
-            (
-                "WAL retained on the publisher",
-                retained.unwrap_or_else(|| "unknown".to_owned()),
-            ),
-            ("Producer", report.describe_producer().to_owned()),
-        ],
         problems: problems.collect(),
         ..StreamView::default()
     };
-    let servers = StreamServers::of(report.config);
-    view.facts
-        .extend(servers.publisher.map(|name| ("Publisher", name)));
-    view.facts
-        .extend(servers.subscriber.map(|name| ("Subscriber", name)));
-    let map = report.config.schema_map();
-    if !map.is_empty() {
-        view.facts.push(("Schemas", map.to_string()));
-    }
-    if let Some(state) = report.failover.describe() {
-        view.facts.push(("Failover", state.to_owned()));
-        let risks = report.failover.list_reasons().into_iter();
-        view.problems
-            .extend(risks.map(|one| explain("failover", Some(one))));
-    }
-    if let Some(SubscriberStatus { scrub, .. }) = &report.subscriber {
-        view.facts.push(("Rows", scrub.describe_comparison()));
-        view.facts.push(("Scrub", scrub.describe_activity()));
-        let omitted = scrub.describe_omitted().join("; ");
-        view.facts
-            .extend((!omitted.is_empty()).then_some(("Not compared", omitted)));
-    }
-    view.facts.push(("Retention", report.describe_retention()));
-    for warning in report.list_retention_warnings() {
-        view.problems.push(explain("retention", Some(warning)));
-    }
-    if report.config.lone_export().is_none() {
-        let unknown = || PagePanel::with_note("Unknown: the subscriber was not reached.");
-        let describe = |panel: fn(&SubscriberStatus) -> PagePanel| {
-            report.subscriber.as_ref().map_or_else(unknown, panel)
-        };
-        view.panels.extend([
-            ("lanes", describe_lanes(report)),
-            ("copies", describe(|one| describe_copies(&one.copies))),
-            (
-                "marks",
-                describe(|one| describe_marks(&one.marks, &one.copies)),
-            ),
-            ("reports", describe(describe_reports)),
-        ]);
-    }
-    if let Some(export) = &report.export {
-        let notes = export.describe(report.topic_lsn(), false, LONG_LIST_LINES_MAX);
-        view.panels.insert("export", PagePanel::with_notes(notes));
+    let retained = (report.retained_bytes()).map(|bytes| HumanBytes(bytes).to_string());
+    view.add_fact("lag", Some(report.describe_lag()));
+    view.add_fact(
+        "WAL retained on the publisher",
+        retained.or_else(|| Some("unknown".to_owned())),
+    );
+    for section in list_sections(report) {
+        add_section(&mut view, report, section);
     }
     view
+}
+
+fn add_section(view: &mut StreamView, report: &StreamReport<'_>, section: StatusSection<'_>) {
+    let (id, panel) = match section {
+        StatusSection::Servers(servers) => {
+            view.add_fact("publisher", servers.publisher);
+            return view.add_fact("subscriber", servers.subscriber);
+        }
+        StatusSection::Fact(fact) => return add_fact(view, fact),
+        StatusSection::Lanes => ("lanes", Some(describe_lanes(report))),
+        StatusSection::Copies(one) => ("copies", one.map(|one| describe_copies(&one.copies))),
+        StatusSection::Marks(one) => (
+            "marks",
+            one.map(|one| describe_marks(&one.marks, &one.copies)),
+        ),
+        StatusSection::Reports(one) => ("reports", one.map(describe_reports)),
+        StatusSection::Export(export) => {
+            let notes = export.describe(report.topic_lsn(), false, LONG_LIST_LINES_MAX);
+            ("export", Some(PagePanel::with_notes(notes)))
+        }
+    };
+    let unknown = || PagePanel::with_note("Unknown: the subscriber was not reached.");
+    view.panels.insert(id, panel.unwrap_or_else(unknown));
+}
+
+fn add_fact(view: &mut StreamView, fact: StatusFact) {
+    view.add_fact(fact.label, Some(fact.summary));
+    let exceptions = (!fact.exceptions.is_empty()).then(|| fact.exceptions.join("; "));
+    view.add_fact(&format!("{}, except", fact.label), exceptions);
+    for warning in fact.warnings {
+        view.problems.push(explain(fact.label, Some(warning)));
+    }
 }
 
 /// The view when no report could be made.
@@ -186,8 +171,12 @@ fn describe_copies(progress: &CopyProgress) -> PagePanel {
         facts.extend(one.error.iter().map(|error| format!("last error: {error}")));
         [one.table.to_string(), facts.join(", ")]
     };
-    let notes =
-        std::iter::once(table_sync::summarize(progress)).chain(progress.failed_statements());
+    let errors = progress
+        .statements
+        .iter()
+        .filter_map(|one| one.error.as_ref());
+    let failures = errors.map(|error| format!("a deferred schema statement failed: {error}"));
+    let notes = std::iter::once(table_sync::summarize(progress)).chain(failures);
     let rows = progress.unfinished().into_iter().map(describe);
     PagePanel::with_notes(notes).table(["Table", "Progress"], rows)
 }

@@ -22,10 +22,20 @@ pub(crate) struct StreamView {
     pub(crate) health: StreamHealth,
     pub(crate) reason: Option<String>,
     /// The figures beside the verdict, each with its label.
-    pub(crate) facts: Vec<(&'static str, String)>,
+    pub(crate) facts: Vec<(String, String)>,
     pub(crate) problems: Vec<PageProblem>,
     /// By the id of their element. The page hides the others.
     pub(crate) panels: BTreeMap<&'static str, PagePanel>,
+}
+
+impl StreamView {
+    /// Adds a fact if it has a value. Its label gets a capital.
+    pub(crate) fn add_fact(&mut self, label: &str, value: Option<String>) {
+        let mut rest = label.chars();
+        let label = String::from_iter(rest.next().map(|one| one.to_ascii_uppercase()));
+        let fact = value.map(|value| (label + rest.as_str(), value));
+        self.facts.extend(fact);
+    }
 }
 
 /// A problem, with its error if it has one.

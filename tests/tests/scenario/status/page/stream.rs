@@ -97,6 +97,58 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
     );
 }
 
+#[tokio::test]
+async fn the_page_has_the_sections_of_the_text_without_their_values() {
+    let bed = Bed::new().await.bare();
+    bed.both("CREATE TABLE t (id int PRIMARY KEY, pin text)")
+        .await;
+    let (old, new) = (bed.publisher().await, bed.subscriber().await);
+    old.run("DROP PUBLICATION everything; CREATE PUBLICATION everything FOR TABLE t")
+        .await;
+    let mut pipeline = bed.pipeline().await;
+    pipeline
+        .run(&["cutover", "--quiet-period=0", "--reverse"])
+        .await
+        .expect(0);
+    pipeline.await_end().await;
+    new.run("CREATE TABLE other (); INSERT INTO t VALUES (1, 'hunter2')")
+        .await;
+    let failure = "BEGIN READ WRITE;
+        INSERT INTO walbraid.table_sync (stream, table_schema, table_name, state, reason)
+        SELECT stream, 'public', 't', 'ready', 'initial' FROM walbraid.streams;
+        INSERT INTO walbraid.deferred_ddl (stream, statement, error)
+        SELECT stream, 'CHECK (pin <> ''hunter2'')', 'violated' FROM walbraid.streams; COMMIT";
+    bed.publisher().await.run(failure).await;
+    let file = pipeline.config.with_extension("reverse.toml");
+    let exclusion = "[publisher]\nexclude_columns = [\"public.t.pin\"]";
+    let settings = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, settings.replace("[publisher]", exclusion)).unwrap();
+
+    let text = run(&file, &["status"]).await.expect(0).stdout;
+    let (server, url) = serve(&file).await;
+    let page = until("the first report", PATIENCE, async || {
+        let page = reqwest::get(format!("{url}page.json")).await.unwrap();
+        let page: Value = page.json().await.unwrap();
+        page["view"]["age_s"].is_u64().then(|| page.to_string())
+    })
+    .await;
+    for label in ["Closed", "Left out", "Excluded"] {
+        let start = format!("{}: ", label.to_lowercase());
+        let summary = text.lines().find_map(|line| line.strip_prefix(&start));
+        let fact = serde_json::json!([label, summary.expect(&text)]);
+        assert!(page.contains(&fact.to_string()), "{fact} in {page}");
+    }
+    assert!(
+        text.contains("violated: CHECK (pin <> 'hunter2')"),
+        "{text}"
+    );
+    assert!(
+        page.contains("failed: violated") && !page.contains("hunter2"),
+        "{page}"
+    );
+    server.terminate().await;
+}
+
 mod long {
     use walbraid_tests::process::signal_process;
     use walbraid_tests::proxy::Proxy;
@@ -149,7 +201,7 @@ mod long {
         publisher.run(&remove).await;
         let marked = "Not healthy: 1 table out of sync";
         browser
-            .wait_for(&[marked, "&lt;img src=x", "walbraid mark-synced"])
+            .wait_for(&[marked, "&lt;img src=x", "Left out", "walbraid mark-synced"])
             .await;
         wait_for_verdict(&pipeline.config, "is not healthy: 1 table out of sync; lag").await;
 
