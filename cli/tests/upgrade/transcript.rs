@@ -99,6 +99,9 @@ pub(crate) async fn assert_transcript(fixture: Release, bed: &Bed, folder: &Path
     let mut process = None;
     for line in fixture.read("transcript.txt").lines() {
         let (step, expected) = line.rsplit_once(" => ").unwrap();
+        // Since 0.8.0, `consume` exits with 0 after every switch.
+        let is_changed = fixture.0 == "0.4.0/switched" && step == "walbraid.toml consume";
+        let expected = if is_changed { "0" } else { expected };
         let (subject, rest) = step.trim_start().split_once(' ').unwrap();
         let found = match subject {
             "publisher" => bed.publisher().await.value(rest).await,

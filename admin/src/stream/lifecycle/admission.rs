@@ -191,8 +191,7 @@ fn judge_ended(ending: &StreamEnding, command: StreamCommand) -> CommandAdmissio
 fn judge_removed(ending: &StreamEnding, command: StreamCommand) -> CommandAdmission {
     match command {
         Switch | Run => Finish,
-        // A stream that an earlier release has removed keeps that release's exit code.
-        Consume if ending.record.end == StreamEnd::Switched && !ending.is_inferred => Finish,
+        Consume if ending.record.end == StreamEnd::Switched => Finish,
         Setup | SetupForClone | ApplySchema => CONTRADICTS,
         Cutover { reverse: true } if ending.has_reverse_slot => CONTRADICTS,
         _ => judge_before_setup(command),

@@ -74,7 +74,7 @@ ready reversed slot            | ended            | 0. .. FC.FF .CF .. .... .F0
 ready failed                   | ended            | 0. .. F..FF ..F .. .... .FF
 ready switched                 | ended            | 0. .. FF.FF ..F .. F... .00
 switched                       | removed          | CC .. NNNCN NN0 NN NNN. N00
-switched inferred              | removed          | CC .. NNNCN NN0 NN NNN. NN0
+switched inferred              | removed          | CC .. NNNCN NN0 NN NNN. N00
 switched no-publisher no-kafka | removed          | CC .. NNNCN NN0 NN NNN. N00
 reversed slot                  | removed          | CC .. NNNCN NC0 NN NNN. NN0
 no-subscriber                  | unknown          | U. UU UUUUU UUU UU UU.. ...
