@@ -102,17 +102,19 @@ async fn the_page_has_the_sections_of_the_text_without_their_values() {
     let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, pin text)")
         .await;
-    let (old, new) = (bed.publisher().await, bed.subscriber().await);
-    old.run("DROP PUBLICATION everything; CREATE PUBLICATION everything FOR TABLE t")
-        .await;
     let mut pipeline = bed.pipeline().await;
     pipeline
         .run(&["cutover", "--quiet-period=0", "--reverse"])
         .await
         .expect(0);
     pipeline.await_end().await;
-    new.run("CREATE TABLE other (); INSERT INTO t VALUES (1, 'hunter2')")
-        .await;
+    let new = bed.subscriber().await;
+    let name = new.value("SELECT pubname FROM pg_publication").await;
+    let narrow = format!(
+        "DROP PUBLICATION {name}; CREATE PUBLICATION {name} FOR TABLE t;
+         CREATE TABLE other (id int PRIMARY KEY); INSERT INTO t VALUES (1, 'hunter2')"
+    );
+    new.run(&narrow).await;
     let failure = "BEGIN READ WRITE;
         INSERT INTO walbraid.table_sync (stream, table_schema, table_name, state, reason)
         SELECT stream, 'public', 't', 'ready', 'initial' FROM walbraid.streams;
