@@ -132,6 +132,7 @@ struct ReductionRules {
     owners: OwnerComparison,
     public_schema: PublicSchemaRules,
     other_roles: OtherStreamRoles,
+    keyless_tables: BTreeSet<TableName>,
     local: LocalRules,
 }
 
@@ -283,6 +284,7 @@ impl SchemaComparer {
             owners: self.read_owner_rules(config).await?,
             public_schema: PublicSchemaRules::read(self).await?,
             other_roles: OtherStreamRoles::read(self).await?,
+            keyless_tables: other_streams::list_keyless_tables(self).await?,
             local: self.read_local_rules(config).await?,
         })
     }
@@ -336,7 +338,7 @@ impl SchemaComparer {
         translation::compare_dependencies(&mut source, &mut target);
         rules.other_roles.omit_grants(&mut source);
         rules.other_roles.omit_grants(&mut target);
-        other_streams::ignore_whole_rows(&source, &mut target);
+        other_streams::ignore_added_identities(&rules.keyless_tables, &source, &mut target);
         self.scope.restrict(&mut source, &mut target);
         let omitted = (self.sharing).omit_others(&published, &mut source, &mut target)?;
         self.unattributed.extend(omitted);

@@ -1,12 +1,14 @@
 //! Sets aside what `init` has added to either server for a stream that reads it.
 //!
 //! Read privileges and whole rows serve one stream on one server. They are no part of the
-//! application's schema, so they are neither compared nor created.
+//! application's schema, so they are neither compared nor created. Nor is the identity that
+//! walbraid has given a table without a key compared: `setup` alters no table of the subscriber.
 
 use std::collections::BTreeSet;
 
 use walbraid_catalog::{CatalogSchema, ObjectKind};
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 
 use super::SchemaComparer;
 use crate::servers::publisher::script_records::RECORD_PATTERN;
@@ -21,6 +23,14 @@ EXCEPT SELECT quote_ident(pg_get_userbyid(id)) FROM (
     UNION SELECT grantee FROM pg_class,
         aclexplode(CASE WHEN cardinality(relacl) > 0 THEN relacl END)
     WHERE privilege_type NOT IN ('SELECT', 'USAGE')) writer (id)";
+
+/// The tables without a key whose replica identity walbraid has set, by its record.
+const KEYLESS_TABLES: &str = "
+SELECT nspname::text AS schema_name, relname::text AS table_name
+FROM pg_description d JOIN pg_class c ON c.reltype = d.objoid
+JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE d.classoid = 'pg_type'::regclass AND c.relreplident IN ('f', 'i') AND d.description
+    ~ '(?n)^walbraid set REPLICA IDENTITY (FULL|USING INDEX) instead of (DEFAULT|NOTHING)$'";
 
 /// The quoted roles with which other streams read either server.
 #[derive(Hash)]
@@ -67,11 +77,36 @@ impl OtherStreamRoles {
     }
 }
 
+/// The subscriber's names of the tables in [`KEYLESS_TABLES`] on either server.
+pub(super) async fn list_keyless_tables(
+    servers: &SchemaComparer,
+) -> Result<BTreeSet<TableName>, Stop> {
+    let mut tables = BTreeSet::new();
+    for row in servers.publisher.fetch_all(KEYLESS_TABLES, &[]).await? {
+        let schema = servers.schema_map.to_subscriber(row.get("schema_name"));
+        let name: &str = row.get("table_name");
+        tables.extend(schema.map(|schema| TableName::new(schema, name)));
+    }
+    for row in servers.subscriber.fetch_all(KEYLESS_TABLES, &[]).await? {
+        let [schema, name]: [&str; 2] = [row.get("schema_name"), row.get("table_name")];
+        tables.insert(TableName::new(schema, name));
+    }
+    Ok(tables)
+}
+
 /// Gives the target the source's replica identity for each table that has whole rows on either
-/// server. The other server may have FULL without a record, from a dump or an earlier release.
-pub(super) fn ignore_whole_rows(source: &CatalogSchema, target: &mut CatalogSchema) {
+/// server, or is in `keyless`. The other server may have FULL without a record, from a dump or an
+/// earlier release.
+pub(super) fn ignore_added_identities(
+    keyless: &BTreeSet<TableName>,
+    source: &CatalogSchema,
+    target: &mut CatalogSchema,
+) {
     let tables = (source.of_kind(ObjectKind::Table)).chain(target.of_kind(ObjectKind::Table));
-    let tables = tables.filter(|one| !one.note("whole rows").is_empty());
+    let tables = tables.filter(|one| {
+        !one.note("whole rows").is_empty()
+            || one.table_name().is_some_and(|name| keyless.contains(&name))
+    });
     let tables = BTreeSet::from_iter(tables.map(|one| one.id.clone()));
     for object in target.objects.values_mut() {
         if tables.contains(object.parent.as_ref().unwrap_or(&object.id))
@@ -129,7 +164,7 @@ mod tests {
         for (source, target, count) in [(&whole, &full, 0), (&full, &whole, 0), (&full, &plain, 1)]
         {
             let mut target = target.clone();
-            ignore_whole_rows(source, &mut target);
+            ignore_added_identities(&BTreeSet::new(), source, &mut target);
             assert_eq!(compare(source, &target).len(), count);
         }
     }

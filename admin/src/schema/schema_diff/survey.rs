@@ -208,6 +208,7 @@ impl<'a> SurveyRun<'a> {
             self.rules.owners.classify_administrators(),
             &self.rules.public_schema,
             &self.rules.other_roles,
+            &self.rules.keyless_tables,
         ));
         let hash_context = |place: usize| {
             let context = outline.find_context(place);

@@ -371,18 +371,15 @@ mod long {
         pipeline.producer().expect_in_log("");
         pipeline.consumer().expect_in_log("");
         pipeline.catch_up().await;
+        // Only the publisher has FULL so far.
+        pipeline.run(&["schema", "diff"]).await.expect(0);
         let reader = bed.subscriber().await;
         reader.run("BEGIN; TABLE z").await;
         let work = async {
             await_pause(&bed.subscriber().await).await;
             reader.run("TABLE a; COMMIT").await;
         };
-        let cutover = [
-            "cutover",
-            "--quiet-period=0",
-            "--accept=schema",
-            "--reverse",
-        ];
+        let cutover = ["cutover", "--quiet-period=0", "--reverse"];
         let (outcome, ()) = tokio::join!(pipeline.run(&cutover), work);
         outcome.expect(0);
         assert_eq!(reader.value(FULL_TABLES).await, "a z");
