@@ -10,6 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::config::Config;
+use crate::log::event;
 use crate::oracle;
 use crate::process::{Outcome, Process, run};
 use crate::session::{Session, with_database, with_port};
@@ -24,8 +25,6 @@ pub const PUBLICATION: &str = "everything";
 
 /// The exit code for a table of the subscriber that does not fit.
 const SUBSCRIBER_SHAPE: i32 = 26;
-
-const ACCEPT_UNVERIFIED: &str = "DELETE FROM walbraid.out_of_sync WHERE cause = 'unverified'";
 
 /// One test's place.
 pub struct Bed {
@@ -82,6 +81,13 @@ impl Bed {
             is_watched: false,
             folder,
         }
+    }
+
+    /// Another place on the same servers, with the same features turned off.
+    pub async fn open_beside(&self) -> Self {
+        let mut bed = Self::on(self.stack.between(&self.stack, &self.stack)).await;
+        bed.features = self.features.clone();
+        bed
     }
 
     /// Another stream from the same publisher database, into a copy of the subscriber's database.
@@ -228,20 +234,40 @@ impl Bed {
         self.pipeline_with(&self.config()).await
     }
 
-    /// Sets up the pipeline and starts both processes.
+    /// Sets up the pipeline and starts both processes. Unless the test sets `snapshot.mode` or
+    /// turns it off, returns after the first copy, so that the test's changes come by the stream.
     pub async fn pipeline_with(&self, config: &Config) -> Pipeline {
-        let mut pipeline = self.set_up(config).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        let mut pipeline = self.run_setup(config).await;
+        if config.has_default_copy() {
+            pipeline.start_and_copy(config).await;
+            self.watch(&mut pipeline).await;
+        } else {
+            self.watch(&mut pipeline).await;
+            pipeline.start_producer();
+            pipeline.start_consumer();
+        }
         pipeline
     }
 
-    /// Sets up the pipeline and starts nothing.
+    /// The same, but leaves no process running.
     pub async fn set_up(&self, config: &Config) -> Pipeline {
+        let mut pipeline = self.run_setup(config).await;
+        if config.has_default_copy() {
+            pipeline.start_and_copy(config).await;
+            pipeline.terminate().await;
+            let slot = config.read_text("publisher", "slot");
+            self.publisher().await.until_free(slot).await;
+        }
+        self.watch(&mut pipeline).await;
+        pipeline
+    }
+
+    /// Sets up the pipeline, and leaves the first copy to the processes that the test starts.
+    pub async fn run_setup(&self, config: &Config) -> Pipeline {
         if self.is_watched {
             Witness::prepare(&self.publisher().await, &self.subscriber().await).await;
         }
-        let mut pipeline = self.not_set_up(config);
+        let pipeline = self.not_set_up(config);
         let mut setup = pipeline.run(&["setup"]).await;
         // A test may begin with a table that does not fit, as if it had changed after the setup.
         if setup.code == SUBSCRIBER_SHAPE {
@@ -251,15 +277,11 @@ impl Bed {
         }
         if setup.expect(0).stdout.contains("as unverified") {
             let subscriber = Session::open(config.read_text("subscriber", "url")).await;
-            subscriber.run(ACCEPT_UNVERIFIED).await;
+            pipeline
+                .accept_unverified(&subscriber, config.stream())
+                .await;
         }
-        self.watch(&mut pipeline).await;
         pipeline
-    }
-
-    /// Clears the marks of the rows that a test has put on the servers before its setup.
-    pub async fn accept_unverified(&self) {
-        self.subscriber().await.run(ACCEPT_UNVERIFIED).await;
     }
 
     /// A pipeline whose stream is not set up.
@@ -368,6 +390,35 @@ impl Pipeline {
         run(&self.config, arguments).await
     }
 
+    /// Runs `mark-synced` for the tables whose rows were on the servers before the setup. It
+    /// compares no rows, so the scrub will tolerate no difference.
+    pub async fn accept_unverified(&self, subscriber: &Session, stream: &str) {
+        let select = format!(
+            "SELECT table_schema || '.' || table_name FROM walbraid.out_of_sync
+             WHERE stream = '{stream}' AND cause = 'unverified'"
+        );
+        let tables = subscriber.rows(&select).await;
+        let mut command = vec!["mark-synced", "--set=consumer.scrub_percent=0"];
+        command.extend(tables.iter().flatten().flatten().map(String::as_str));
+        self.run(&command).await.expect(0);
+    }
+
+    /// Starts both processes, and waits for the first copy. `wait` would also wait for an export.
+    async fn start_and_copy(&mut self, config: &Config) {
+        self.start_producer();
+        self.start_consumer();
+        let subscriber = Session::open(config.read_text("subscriber", "url")).await;
+        let is_copied = format!(
+            "SELECT count(*) = 0 FROM walbraid.table_sync WHERE stream = '{}' AND state <> 'ready'",
+            config.stream()
+        );
+        until("the first copy is done", 3 * PATIENCE, async || {
+            assert!(self.producer().is_running() && self.consumer().is_running());
+            subscriber.holds(&is_copied).await.then_some(())
+        })
+        .await;
+    }
+
     /// The first lane, as `status --json` shows it.
     pub async fn lane(&self) -> Value {
         let status = self.run(&["status", "--json"]).await.expect(0);
@@ -402,6 +453,13 @@ impl Pipeline {
     /// The consumer.
     pub fn consumer(&mut self) -> &mut Process {
         self.consumer.as_mut().expect("the consumer runs")
+    }
+
+    /// Lets the scrub find the rows that the test damages next. It must have found none so far.
+    pub fn expect_damage(&mut self) {
+        let found = event("table_out_of_sync").with("the scrub found");
+        assert_eq!(self.consumer().count_in_log(found.clone()), 0);
+        self.consumer().expect_in_log(found);
     }
 
     /// Kills the producer and starts another, which may find the slot in use: the server process of

@@ -89,6 +89,20 @@ impl Config {
         self
     }
 
+    /// The name of the stream.
+    pub(crate) fn stream(&self) -> &str {
+        &self.stream
+    }
+
+    /// Whether the file has a subscriber, and leaves `snapshot.mode` to its default.
+    pub(crate) fn has_default_copy(&self) -> bool {
+        let sections = self.list_sections();
+        let has_mode = sections
+            .get("snapshot")
+            .is_some_and(|keys| keys.contains_key("mode"));
+        sections.contains_key("subscriber") && !has_mode
+    }
+
     /// The value of a key that was set to a text without special characters.
     pub(crate) fn read_text(&self, section: &str, key: &str) -> &str {
         self.sections[section][key].trim_matches('"')
@@ -102,9 +116,8 @@ impl Config {
         self
     }
 
-    /// Writes the file.
-    pub fn write(&self, path: &Path) {
-        let mut text = format!("stream = {:?}\n", self.stream);
+    /// The keys that the test has set, and those that turn features off.
+    fn list_sections(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let mut sections = self.sections.clone();
         for (section, key, value) in self.turned_off.iter().map(|&index| BARE_STREAM[index]) {
             // Any key of that section would add an export.
@@ -113,7 +126,13 @@ impl Config {
                 keys.entry(key.to_owned()).or_insert(format!("{value:?}"));
             }
         }
-        for (section, keys) in &sections {
+        sections
+    }
+
+    /// Writes the file.
+    pub fn write(&self, path: &Path) {
+        let mut text = format!("stream = {:?}\n", self.stream);
+        for (section, keys) in &self.list_sections() {
             writeln!(text, "\n[{section}]").unwrap();
             for (key, value) in keys {
                 writeln!(text, "{key:?} = {value}").unwrap();

@@ -32,7 +32,7 @@ async fn a_setup_that_was_cut_off_after_its_producer_could_run_is_finished_from_
     bed.until_confirmed(&end).await;
     pipeline.producer.take().unwrap().terminate().await;
     pipeline.run(&["setup"]).await.expect(0);
-    bed.accept_unverified().await;
+    pipeline.accept_unverified(&subscriber, &bed.name).await;
     pipeline.start_producer();
     pipeline.start_consumer();
     pipeline.catch_up().await;

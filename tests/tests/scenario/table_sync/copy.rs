@@ -68,7 +68,9 @@ async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() 
     let arguments = ["setup", "--copy", &command];
     let (made, rows) = tokio::join!(pipeline.run(&arguments), copy);
     assert!(made.stdout.contains("as unverified (public.t"), "{made:?}");
-    bed.accept_unverified().await;
+    pipeline
+        .accept_unverified(&bed.subscriber().await, &bed.name)
+        .await;
     let warned = made.expect(0).stderr;
     assert_eq!(rows, "(1), (2)");
     // To the snapshot it is empty since it was rewritten.
