@@ -37,7 +37,6 @@ mod long {
         // Only a stack with its own broker has that broker's files.
         let bed = Bed::on(Stack::exclusive().await)
             .await
-            .bare()
             .unwatched("the consumer starts after the last write");
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
@@ -84,10 +83,7 @@ mod long {
     /// The link carries a record within the request timeout, but not a large batch.
     #[tokio::test]
     async fn both_processes_get_past_large_batches_on_a_slow_link() {
-        let bed = Bed::new()
-            .await
-            .bare()
-            .unwatched("one transaction is replicated");
+        let bed = Bed::new().await.unwatched("one transaction is replicated");
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut config = bed.config();
@@ -120,11 +116,11 @@ mod long {
 
     #[tokio::test]
     async fn check_names_the_settings_that_limit_a_distant_broker() {
-        let bed = Bed::new().await.bare().unwatched("nothing is replicated");
+        let bed = Bed::new().await.unwatched("nothing is replicated");
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         bed.topic.create(1).await;
         let mut config = bed.config();
-        let pipeline = bed.set_up(&config).await;
+        let pipeline = bed.run_setup(&config).await;
         let check = async || {
             let outcome = pipeline.run(&["check"]).await.expect(0);
             outcome.stdout + outcome.stderr.as_str()

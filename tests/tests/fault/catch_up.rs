@@ -2,13 +2,19 @@
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
+use walbraid_tests::process::run;
 
 /// A stream with a backlog of small transactions, whose producer's role is no superuser.
 async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
     let limit = format!("ALTER DATABASE {} SET temp_file_limit = '1GB'", bed.name);
     bed.publisher().await.run(&limit).await;
-    bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
-        .await;
+    bed.both(
+        "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO walbraid_scram;
+         ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO walbraid_scram;
+         ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO walbraid_scram;
+         CREATE TABLE t (id serial PRIMARY KEY, v text)",
+    )
+    .await;
     let mut config = bed.config();
     let url = bed
         .publisher_url
@@ -17,6 +23,12 @@ async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
     config
         .text("publisher", "url", &url)
         .set("producer", "catch_up_bytes", 100_000);
+    let capture = run(
+        &bed.write(&config, "capture"),
+        &["setup", "--print-capture"],
+    )
+    .await;
+    bed.publisher().await.run(&capture.expect(0).stdout).await;
     let pipeline = bed.set_up(&config).await;
     write_backlog(bed, transactions).await;
     pipeline
@@ -40,7 +52,7 @@ async fn finish(bed: &Bed, mut pipeline: Pipeline) {
 
 /// Returns the output of `check`.
 async fn check_refusal(cause: &str) -> String {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     let mut pipeline = set_up_backlog(&bed, 1_000).await;
     bed.publisher()
         .await
@@ -112,7 +124,7 @@ mod long {
 
     #[tokio::test]
     async fn a_failover_slot_is_not_read_beyond_its_standby() {
-        let bed = Bed::on(Stack::own(18, 18).await).await.bare().watched();
+        let bed = Bed::on(Stack::own(18, 18).await).await.watched();
         let mut pipeline = set_up_backlog(&bed, 1_000).await;
         let publisher = bed.publisher().await;
         for statement in [
@@ -186,7 +198,7 @@ mod long {
 
     #[tokio::test]
     async fn kills_while_catching_up_lose_and_repeat_nothing() {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 10_000).await;
         for delay_ms in [0, 40, 100, 250] {
             pipeline.start_producer();
@@ -203,7 +215,7 @@ mod long {
 
     #[tokio::test]
     async fn a_reserved_slot_keeps_a_standby_out_until_its_session_ends() {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         let status = pipeline.run(&["status"]).await.expect(0).stdout;
@@ -217,10 +229,7 @@ mod long {
 
     #[tokio::test]
     async fn a_slot_that_is_advanced_between_two_batches_stops_the_producer() {
-        let bed = Bed::new()
-            .await
-            .bare()
-            .unwatched("transactions are skipped");
+        let bed = Bed::new().await.unwatched("transactions are skipped");
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         let skip = format!(
@@ -235,7 +244,7 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_that_ignores_the_reservation_does_no_harm() {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         // An earlier release does not look at the advisory lock. This view hides it likewise.

@@ -13,7 +13,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, d date, i interval, f f
 
 #[tokio::test]
 async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(TABLE).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let alter = |setting| format!("ALTER DATABASE {} SET {setting}", bed.name);
@@ -47,9 +47,9 @@ async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
 
 #[tokio::test]
 async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
-    let bed = Bed::new().await.bare().unwatched("nothing is applied");
+    let bed = Bed::new().await.unwatched("nothing is applied");
     bed.both(TABLE).await;
-    let pipeline = bed.set_up(&bed.config()).await;
+    let pipeline = bed.run_setup(&bed.config()).await;
     for (rewrite, detail) in [
         ((", false)", ", true)"), "after it was set to"),
         (("pg_catalog.pg_backend_pid()", "7"), "is not dedicated"),
@@ -66,9 +66,9 @@ async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
 
 #[tokio::test]
 async fn a_pooler_is_a_configuration_error() {
-    let bed = Bed::new().await.bare().unwatched("nothing is applied");
+    let bed = Bed::new().await.unwatched("nothing is applied");
     bed.both(TABLE).await;
-    let pipeline = bed.set_up(&bed.config()).await;
+    let pipeline = bed.run_setup(&bed.config()).await;
     let shared = ("pg_catalog.pg_backend_pid()", "7");
     // An ordinary backend finds a syntax error in a replication command.
     let ordinary = ("IDENTIFY_SYSTEM", "NO_SQL");
@@ -87,7 +87,7 @@ async fn a_pooler_is_a_configuration_error() {
 /// Threads of a Kafka client can still run then. glibc's loader logs the handlers that it calls.
 #[tokio::test]
 async fn a_command_ends_without_the_exit_handlers_of_libraries() {
-    let bed = Bed::new().await.bare().unwatched("nothing is applied");
+    let bed = Bed::new().await.unwatched("nothing is applied");
     let pipeline = bed.not_set_up(&bed.config());
     let outcome = run_under(&[("LD_DEBUG", "files")], &pipeline.config, &["status"]).await;
     let log = outcome.expect(37).stderr;
@@ -97,7 +97,7 @@ async fn a_command_ends_without_the_exit_handlers_of_libraries() {
 /// The producer's password is in the configuration file, the consumer's in a password file.
 #[tokio::test]
 async fn running_processes_retry_a_refused_login_and_reread_the_password() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     let role = &bed.name;
     bed.both(TABLE).await;
     bed.both(&format!(

@@ -11,10 +11,12 @@ mod long {
 
     #[tokio::test]
     async fn setup_adopts_a_slot_of_patroni_only_if_nothing_has_read_it() {
-        let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+        let bed = Bed::on(Stack::exclusive().await)
+            .await
+            .without(&["snapshot.mode"])
+            .watched();
         bed.both("CREATE TABLE t (id int)").await;
-        let mut config = bed.config();
-        config.text("publisher", "failover", "auto");
+        let config = bed.config();
         let (file, name) = (bed.write(&config, "walbraid"), &bed.name);
         let patroni = bed.publisher().await;
         patroni

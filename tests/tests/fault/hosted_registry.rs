@@ -13,10 +13,7 @@ use walbraid_tests::trouble::{CARRYING, SCHEMA};
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
 async fn hosted() -> (Bed, Service, Config) {
-    let bed = Bed::new()
-        .await
-        .bare()
-        .unwatched("the tests count subjects");
+    let bed = Bed::new().await.unwatched("the tests count subjects");
     bed.both(TABLE).await;
     let registry = Service::start("hosted_mock", &[]).await;
     registry.call(json!(["accept", "Bearer first-token"])).await;
@@ -37,9 +34,10 @@ fn start_producer(pipeline: &mut Pipeline) {
 }
 
 async fn start(bed: &Bed, config: &Config) -> Pipeline {
-    let mut pipeline = bed.set_up(config).await;
-    start_producer(&mut pipeline);
-    pipeline.start_consumer();
+    let mut pipeline = bed.pipeline_with(config).await;
+    pipeline
+        .producer()
+        .expect_in_log(event("compatibility_not_set"));
     publish(bed, "INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
     pipeline
@@ -69,16 +67,17 @@ async fn every_command_works_with_oidc_a_context_a_rate_limit_and_fixed_compatib
     config.text("registry", "oidc_client_secret", "client-secret");
     registry.call(json!(["throttle", 2])).await;
     let mut pipeline = start(&bed, &config).await;
-    bed.both("ALTER TABLE t ADD v text").await;
+    publish(&bed, "ALTER TABLE t ADD v text").await;
     publish(&bed, "INSERT INTO t VALUES (2, 'two')").await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.run(&["check"]).await.expect(0);
     pipeline.reason_of("running").await;
-    pipeline.terminate().await;
     let subjects = ["-value", ".public.t"].map(|end| format!(":.eu:{}{end}", bed.topic.name));
     assert_eq!(registry.call(json!(["subjects"])).await, json!(subjects));
-    bed.both("DROP TABLE t").await;
+    publish(&bed, "DROP TABLE t").await;
+    pipeline.catch_up().await;
+    pipeline.terminate().await;
     pipeline.run(&["teardown"]).await.expect(0);
     assert_eq!(registry.call(json!(["subjects"])).await, json!([]));
 }
@@ -93,13 +92,13 @@ async fn running_processes_retry_a_refused_token_and_reread_its_file() {
     );
     let mut pipeline = start(&bed, &config).await;
     pipeline.consumer().expect(&[SCHEMA]).pause();
-    bed.both("ALTER TABLE t ADD v int").await;
+    publish(&bed, "ALTER TABLE t ADD v int").await;
     publish(&bed, "INSERT INTO t VALUES (2)").await;
     registry
         .call(json!(["accept", "Bearer second-token"]))
         .await;
     pipeline.consumer().resume();
-    bed.both("ALTER TABLE t ADD w int").await;
+    bed.publisher().await.run("ALTER TABLE t ADD w int").await;
     bed.publisher().await.run("INSERT INTO t VALUES (3)").await;
     pipeline
         .producer()
@@ -134,7 +133,7 @@ async fn recovers_from_a_wipe(reuse_ids: bool) {
         "INSERT INTO t VALUES (2); INSERT INTO wide VALUES (1)",
     )
     .await;
-    bed.both("ALTER TABLE t ADD v int").await;
+    publish(&bed, "ALTER TABLE t ADD v int").await;
     publish(&bed, "INSERT INTO t VALUES (3, 3)").await;
     pipeline.terminate().await;
     registry.call(json!(["wipe", reuse_ids])).await;
@@ -168,7 +167,7 @@ async fn a_backlog_is_applied_after_its_ids_were_reused() {
 
 #[tokio::test]
 async fn a_400_stops_the_producer_and_the_consumer_alike() {
-    let bed = Bed::new().await.bare().unwatched("nothing is applied");
+    let bed = Bed::new().await.unwatched("nothing is applied");
     bed.both(TABLE).await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut pipeline = bed
@@ -198,7 +197,7 @@ async fn a_400_stops_the_producer_and_the_consumer_alike() {
 
 #[tokio::test]
 async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(TABLE).await;
     let url = &bed.stack.addresses.registry_url;
     let registry = Front::of(url).await;
@@ -211,7 +210,7 @@ async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
     )
     .await;
     for change in ["ADD v int, ADD w text", "DROP v"] {
-        bed.both(&format!("ALTER TABLE t {change}")).await;
+        publish(&bed, &format!("ALTER TABLE t {change}")).await;
         publish(&bed, "INSERT INTO t SELECT max(id) + 1 FROM t").await;
         pipeline.catch_up().await;
     }
@@ -221,7 +220,7 @@ async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
 
 #[tokio::test]
 async fn contradictory_login_settings_are_reported_without_their_values() {
-    let bed = Bed::new().await.bare().unwatched("nothing runs");
+    let bed = Bed::new().await.unwatched("nothing runs");
     let mut config = bed.config();
     for key in ["token", "token_command", "key_file", "headers"] {
         config.text("registry", key, "hunter2");
@@ -245,10 +244,7 @@ mod long {
     #[tokio::test]
     async fn many_tables_are_mapped_together_from_the_copies_in_the_topic() {
         let (bed, registry, mut config) = hosted().await;
-        config
-            .text("registry", "token_command", "echo first-token")
-            .text("ddl", "mode", "replicate")
-            .text("sequences", "mode", "replicate");
+        config.text("registry", "token_command", "echo first-token");
         let mut inserts = Vec::new();
         let mut migration = Vec::new();
         let mut later_inserts = Vec::new();
@@ -314,7 +310,7 @@ mod long {
         bed.both(&String::from_iter((0..40).map(create))).await;
         let insert = |number| format!("INSERT INTO t{number} DEFAULT VALUES;");
         let inserts = String::from_iter((0..40).map(insert));
-        let mut pipeline = bed.set_up(&config).await;
+        let mut pipeline = bed.run_setup(&config).await;
         // Without `reuse_ids` the mock counts from 1 again, so the envelope gets its old id.
         for loss in [
             json!(["wipe", false]),

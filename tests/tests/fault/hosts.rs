@@ -33,10 +33,8 @@ mod long {
     #[tokio::test]
     async fn a_producer_of_ddl_waits_at_a_standby_until_it_is_promoted() {
         let standby = StandbyBed::new(Server::Publisher).await;
-        let mut config = standby.bed.config().bare();
-        config
-            .text("ddl", "mode", "replicate")
-            .set("publisher", "failover", true);
+        let mut config = standby.bed.config();
+        config.set("publisher", "failover", true);
         let mut pipeline = standby.bed.pipeline_with(&config).await;
         let publisher = standby.bed.publisher().await;
         publisher.run("INSERT INTO t VALUES (1)").await;

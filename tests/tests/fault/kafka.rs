@@ -10,7 +10,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn kafka_killed_and_back_under_load() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both(bank::SCHEMA).await;
     let mut config = bed.config();
     config.set("producer", "stall_warning_ms", 1000);
@@ -41,7 +41,7 @@ async fn kafka_killed_and_back_under_load() {
 
 #[tokio::test]
 async fn nothing_is_confirmed_that_kafka_has_not_acknowledged() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("producer", "stall_warning_ms", 1000);
@@ -81,7 +81,7 @@ async fn nothing_is_confirmed_that_kafka_has_not_acknowledged() {
 
 #[tokio::test]
 async fn kafka_down_when_the_processes_start() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
@@ -108,7 +108,7 @@ async fn kafka_down_when_the_processes_start() {
 async fn a_broker_that_takes_less_than_before_gets_smaller_records_or_a_named_stop() {
     const NOISE: &str =
         "(SELECT string_agg(md5(i::text || random()), '') FROM generate_series(1, 9000) i)";
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -153,7 +153,7 @@ async fn a_broker_that_takes_less_than_before_gets_smaller_records_or_a_named_st
 /// Kafka cannot take them away again.
 #[tokio::test]
 async fn partitions_that_are_added_to_the_topic_are_left_alone() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -185,7 +185,7 @@ async fn partitions_that_are_added_to_the_topic_are_left_alone() {
 #[tokio::test]
 async fn a_member_replaced_in_an_outage_joins_anew_and_one_replaced_without_stops() {
     const NAME: &str = "one-of-two";
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config
@@ -234,7 +234,6 @@ mod long {
     async fn lanes_of_two_members_survive_a_kafka_crash_under_load() {
         let bed = Bed::on(Stack::exclusive().await)
             .await
-            .bare()
             .unwatched("dependency order shows no prefix");
         bed.both(bank::SCHEMA).await;
         let mut config = bed.config();

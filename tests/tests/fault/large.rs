@@ -44,7 +44,7 @@ async fn survives(pipeline: &mut Pipeline, subscriber: &Session, holder: &Sessio
 /// In the middle of a COPY, and of a statement joined with arrays; megabytes are on the way behind.
 #[tokio::test]
 async fn killed_while_a_large_transaction_is_applied() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int, note text); CREATE TABLE mark (n int)")
         .await;
     let mut config = bed.config();

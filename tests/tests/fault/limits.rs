@@ -34,7 +34,6 @@ async fn walsenders(publisher: &Session) -> String {
 async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refused_by_name() {
     let bed = Bed::on(Stack::exclusive().await)
         .await
-        .bare()
         .unwatched("the publisher cannot be streamed from until the end");
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.not_set_up(&bed.config());
@@ -104,7 +103,7 @@ async fn free(taken: Vec<Walsender>, publisher: &Session) {
 
 #[tokio::test]
 async fn a_slot_whose_wal_was_removed_stops_by_name_until_the_stream_is_made_anew() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     bed.stack
         .configure_publisher(&[("max_slot_wal_keep_size", "1MB")])
@@ -147,10 +146,9 @@ async fn a_slot_whose_wal_was_removed_stops_by_name_until_the_stream_is_made_ane
     assert!(found.contains("is lost"), "{found}");
     pipeline.terminate().await;
 
-    // As the message says: the tables are brought up to date while nobody writes.
+    // The first copy of the new stream brings the rows.
     pipeline.run(&["teardown"]).await.expect(0);
-    let copy = format!("INSERT INTO t SELECT generate_series(1, {id})");
-    bed.subscriber().await.run(&copy).await;
+    bed.subscriber().await.run("TRUNCATE t").await;
     let mut pipeline = bed.pipeline().await;
     publisher
         .run(&format!("INSERT INTO t VALUES ({id} + 1)"))
@@ -187,7 +185,11 @@ async fn give_origins_back(subscriber: &Session) {
 
 #[tokio::test]
 async fn a_start_with_too_few_origins_goes_on_with_those_that_there_are() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    // The consumer of a first copy would already have created its origins.
+    let bed = Bed::on(Stack::exclusive().await)
+        .await
+        .without(&["consumer.on_error", "snapshot.mode"])
+        .watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("consumer", "workers", 8);

@@ -14,10 +14,7 @@ mod long {
     /// mapper does wait for a poll that is overdue, and the poll's lock timeout ends it.
     #[tokio::test]
     async fn a_row_is_applied_while_the_response_to_a_poll_is_held_back() {
-        let bed = Bed::new()
-            .await
-            .bare()
-            .unwatched("one row is written at a time");
+        let bed = Bed::new().await.unwatched("one row is written at a time");
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.pipeline().await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);

@@ -12,7 +12,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn the_network_to_both_servers_breaks_and_stalls() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(bank::SCHEMA).await;
     let to_publisher = Proxy::to_url(&bed.publisher_url).await;
     let to_subscriber = Proxy::to_url(&bed.subscriber_url).await;
@@ -64,7 +64,7 @@ const WAIT_IN_COMMIT: &str = "
     ALTER TABLE log ENABLE ALWAYS TRIGGER wait";
 
 async fn answer_lost(workers: u32) {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE log (n int)").await;
     let subscriber = bed.subscriber().await;
     subscriber.run(WAIT_IN_COMMIT).await;
@@ -123,7 +123,7 @@ async fn a_commit_whose_answer_is_lost_is_not_applied_twice() {
 }
 
 async fn deliver_commit_late(workers: u32) {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE log (n int)").await;
     let proxy = Proxy::to_url(&bed.subscriber_url).await;
     let mut config = bed.config();

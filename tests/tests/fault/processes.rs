@@ -18,7 +18,7 @@ async fn killed_at_random_moments_under_load() {
     let seed = rand::random();
     eprintln!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
@@ -51,7 +51,7 @@ async fn a_frozen_consumer_wakes_up_as_a_zombie_and_does_no_harm() {
 }
 
 async fn frozen_and_awakened(workers: u32) {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE log (n int)")
         .await;
     let mut config = bed.config();
@@ -99,7 +99,7 @@ async fn frozen_and_awakened(workers: u32) {
 
 #[tokio::test]
 async fn a_second_producer_does_no_harm() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
@@ -124,7 +124,7 @@ async fn a_second_producer_does_no_harm() {
 
 #[tokio::test]
 async fn killed_in_the_middle_of_a_transaction_of_many_parts() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
         .await;
     let mut config = bed.config();
@@ -153,7 +153,7 @@ async fn killed_in_the_middle_of_a_transaction_of_many_parts() {
 /// Each of them tells of something at once, and again of the other's end.
 #[tokio::test]
 async fn a_log_that_cannot_be_written_stops_nothing() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     pipeline.producer = Some(Process::start_unheard(&pipeline.config, &["produce"]));

@@ -92,9 +92,6 @@ async fn start(bed: &Bed, lanes: u32, order: &str) -> Pipeline {
     publisher.run(&slot).await;
     let mut config = bed.config();
     config
-        .text("snapshot", "mode", "initial")
-        .text("ddl", "mode", "replicate")
-        .text("sequences", "mode", "replicate")
         .set("publisher", "two_phase", true)
         .set("kafka", "partitions", lanes)
         .text("lanes", "order", order)
@@ -223,7 +220,6 @@ async fn lose_publisher(stack: &Stack, lanes: u32, order: &str, is_rough: bool) 
     let mut random = StdRng::seed_from_u64(seed);
     let bed = Bed::on(stack.between(stack, stack))
         .await
-        .bare()
         .unwatched("the publisher's own history is the witness");
     let mut pipeline = start(&bed, lanes, order).await;
     let mut clients = JoinSet::new();

@@ -9,7 +9,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn the_publisher_crashes_and_comes_back() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     pipeline.producer().expect(&[CARRYING]);
@@ -28,7 +28,7 @@ async fn the_publisher_crashes_and_comes_back() {
 /// During a failover the publisher's address may lead to a stand-by that is not promoted yet.
 #[tokio::test]
 async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
@@ -63,7 +63,7 @@ async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
 /// What a slot with `failover` gives, those stand-bys have. That one is away is no end.
 #[tokio::test]
 async fn a_stand_by_that_the_slot_waits_for_is_waited_for() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("publisher", "failover", true);
@@ -91,7 +91,7 @@ async fn a_stand_by_that_the_slot_waits_for_is_waited_for() {
 
 #[tokio::test]
 async fn the_walsender_is_ended_again_and_again() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
@@ -129,7 +129,7 @@ async fn the_walsender_is_ended_again_and_again() {
 /// The server would keep the walsender of a client that is gone for ever.
 #[tokio::test]
 async fn a_producer_that_vanished_leaves_its_slot_where_the_publisher_has_no_time_out() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher
@@ -157,7 +157,7 @@ async fn a_producer_that_vanished_leaves_its_slot_where_the_publisher_has_no_tim
 
 #[tokio::test]
 async fn a_slot_that_is_gone_stops_the_producer_by_name() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
@@ -195,7 +195,7 @@ async fn a_slot_that_is_gone_stops_the_producer_by_name() {
 /// From 18 on the walsender only warns of it, and leaves the tables out.
 #[tokio::test]
 async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     // From 18 on the server says no more of it than a warning.
@@ -235,7 +235,7 @@ async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
 #[tokio::test]
 async fn a_publication_that_is_renamed_goes_on_under_its_new_name() {
     // From 18 on the walsender does not fail, and takes what is confirmed.
-    let bed = Bed::on(Stack::own(17, 18).await).await.bare().watched();
+    let bed = Bed::on(Stack::own(17, 18).await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     // No update that the walsender hears tells of the newest row.
@@ -266,7 +266,7 @@ async fn a_publication_that_is_renamed_goes_on_under_its_new_name() {
 #[tokio::test]
 async fn a_publication_that_is_newer_than_the_wal_that_is_read_is_added_once_that_is_read() {
     // Up to 17 the walsender fails, as soon as it has begun.
-    let bed = Bed::on(Stack::own(17, 18).await).await.bare().watched();
+    let bed = Bed::on(Stack::own(17, 18).await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
@@ -303,7 +303,7 @@ async fn a_publication_that_is_newer_than_the_wal_that_is_read_is_added_once_tha
 /// As it is by an ALTER TABLE that takes long, or that was prepared.
 #[tokio::test]
 async fn a_published_table_that_is_locked_keeps_no_producer_from_starting_and_is_named() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE locked (id int PRIMARY KEY)")
         .await;
     let mut pipeline = bed.set_up(&bed.config()).await;

@@ -15,7 +15,7 @@ const TRIES: usize = 4;
 
 #[tokio::test]
 async fn a_new_table_waits_for_the_registry() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -39,7 +39,7 @@ async fn a_new_table_waits_for_the_registry() {
 
 #[tokio::test]
 async fn a_consumer_that_knows_no_schema_waits_for_the_registry() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -64,7 +64,7 @@ async fn a_consumer_that_knows_no_schema_waits_for_the_registry() {
 /// It answers what `status` asks, and the producer keeps its slot: all looks well.
 #[tokio::test]
 async fn a_producer_that_writes_nothing_while_the_publisher_goes_on_is_told() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut config = bed.config();
@@ -87,7 +87,7 @@ async fn a_producer_that_writes_nothing_while_the_publisher_goes_on_is_told() {
 
 #[tokio::test]
 async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
         .await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
@@ -140,7 +140,7 @@ async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run()
 /// What setup finds only when it writes leaves a slot, of which it speaks.
 #[tokio::test]
 async fn a_setup_that_fails_at_the_end_says_what_stays_and_teardown_removes_it() {
-    let bed = Bed::new().await.bare().unwatched("nothing runs");
+    let bed = Bed::new().await.unwatched("nothing runs");
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut config = bed.config();
@@ -160,7 +160,7 @@ async fn a_setup_that_fails_at_the_end_says_what_stays_and_teardown_removes_it()
 /// other address leads nowhere, which hides nothing that it says.
 #[tokio::test]
 async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_when_it_is_taken() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     registry.refuse("PUT", "/config/", 405);
@@ -178,7 +178,7 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
 
     let subject = format!("{}.public.t", bed.topic.name);
     set_compatibility(&bed.stack.addresses.registry_url, &subject, "BACKWARD").await;
-    bed.both("ALTER TABLE t ALTER v TYPE text").await;
+    publisher.run("ALTER TABLE t ALTER v TYPE text").await;
     publisher.run("INSERT INTO t VALUES (2, 'two')").await;
     let message = pipeline.producer().stops(25).await;
     for part in [&subject, "409", "DETAIL:  ", "HINT:  "] {
@@ -199,7 +199,7 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     pipeline.catch_up().await;
 
     registry.refuse("POST", "/subjects/", 403);
-    bed.both("ALTER TABLE t ADD w int").await;
+    publisher.run("ALTER TABLE t ADD w int").await;
     publisher.run("INSERT INTO t VALUES (3, 'three', 3)").await;
     let message = pipeline.producer().stops(24).await;
     for part in ["403", "DETAIL:  ", "HINT:  "] {
@@ -221,7 +221,7 @@ mod long {
 
     #[tokio::test]
     async fn a_tables_compatibility_is_set_only_when_the_registry_refuses_its_schema() {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
         let url = &bed.stack.addresses.registry_url;
         let registry = Front::of(url).await;
@@ -236,7 +236,7 @@ mod long {
 
         registry.pass();
         set_compatibility(url, &format!("{}.public.t", bed.topic.name), "BACKWARD").await;
-        bed.both("ALTER TABLE t ALTER v TYPE text").await;
+        publisher.run("ALTER TABLE t ALTER v TYPE text").await;
         publisher.run("INSERT INTO t VALUES (2, 'two')").await;
         pipeline.catch_up().await;
         bed.assert_equal().await;
@@ -247,7 +247,6 @@ mod long {
     async fn a_restarted_producer_reuses_ids_until_the_registry_gives_another() {
         let bed = Bed::new()
             .await
-            .bare()
             .unwatched("the consumer starts after the faults");
         let for_all = |sql: &str| {
             let names = (0..40).map(|number| format!("t{number}"));

@@ -23,7 +23,6 @@ impl Snapshot {
     async fn take_with(configure: impl FnOnce(&mut Config)) -> Snapshot {
         let bed = Bed::on(Stack::own(18, 18).await)
             .await
-            .bare()
             .unwatched("the restore would discard the witness's rows");
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();
@@ -59,10 +58,11 @@ impl Snapshot {
             .await;
     }
 
-    /// Writes WAL that is not published.
+    /// Writes WAL that is neither published nor captured.
     async fn pad(&self, rows: u32) {
         let sql = format!(
-            "CREATE MATERIALIZED VIEW padding AS SELECT generate_series(1, {rows});
+            "SET event_triggers = off;
+             CREATE MATERIALIZED VIEW padding AS SELECT generate_series(1, {rows});
              DROP MATERIALIZED VIEW padding"
         );
         self.bed.publisher().await.run(&sql).await;

@@ -10,7 +10,7 @@ const INSERT: &str = "INSERT INTO t DEFAULT VALUES";
 const KAFKA_AUTHORIZATION: i32 = 38;
 
 async fn bed() -> Bed {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
     bed
 }

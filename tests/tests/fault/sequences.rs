@@ -26,14 +26,11 @@ mod long {
         for partitions in [1, 4] {
             let bed = Bed::on(Stack::exclusive().await)
                 .await
-                .bare()
                 .unwatched("the subscriber takes writes of its own");
             bed.both(SCHEMA).await;
             bed.publisher().await.run(WRITE).await;
             let mut config = bed.config();
             config
-                .text("sequences", "mode", "replicate")
-                .text("snapshot", "mode", "initial")
                 .set("kafka", "partitions", partitions)
                 .text("lanes", "key", "id");
             let mut pipeline = bed.pipeline_with(&config).await;

@@ -27,12 +27,11 @@ mod long {
     #[tokio::test]
     async fn a_stalled_walsender_is_reported_although_sequence_values_are_written() {
         const SETTING: &str = "synchronized_standby_slots";
-        let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+        let bed = Bed::on(Stack::exclusive().await).await.watched();
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut config = bed.config();
         config
             .set("publisher", "failover", true)
-            .text("sequences", "mode", "replicate")
             .text("metrics", "listen", "127.0.0.1:0");
         let mut pipeline = bed.pipeline_with(&config).await;
         let producer = pipeline.producer();
@@ -84,7 +83,7 @@ mod long {
 
     #[tokio::test]
     async fn frozen_readers_fall_behind_and_their_standbys_are_ready() {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();
         config
@@ -124,12 +123,10 @@ mod long {
 
     #[tokio::test]
     async fn an_idle_stream_on_a_busy_server_writes_little_and_stays_healthy() {
-        let bed = Bed::new().await.bare().unwatched("the stream must be idle");
+        let bed = Bed::new().await.unwatched("the stream must be idle");
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut config = bed.config();
-        config
-            .set("kafka", "partitions", 4)
-            .text("sequences", "mode", "replicate");
+        config.set("kafka", "partitions", 4);
         let mut pipeline = bed.pipeline_with(&config).await;
         let publisher = bed.publisher().await;
         pipeline.catch_up().await;

@@ -18,7 +18,7 @@ async fn replicate_a_row(bed: &Bed, pipeline: &Pipeline) {
 
 #[tokio::test]
 async fn a_standby_consumer_takes_over_without_waiting_for_the_session_timeout() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(TABLE).await;
     let mut config = bed.config();
     // Longer than the test waits: only leaving the group can hand the lane over.
@@ -39,7 +39,7 @@ async fn a_standby_consumer_takes_over_without_waiting_for_the_session_timeout()
 
 #[tokio::test]
 async fn a_second_producer_stands_by_and_takes_over() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(TABLE).await;
     let mut config = bed.config();
     config.set("producer", "status_interval_ms", 100);
@@ -69,10 +69,13 @@ async fn failover_set_after_setup_is_reported_and_then_enabled() {
     const PENDING: &str = "is not a failover slot";
     const UNPROTECTED: &str = "synchronized_standby_slots is empty";
     for by_setup in [false, true] {
-        let bed = Bed::new().await.bare().unwatched("no consumer runs");
+        let bed = Bed::new()
+            .await
+            .without(&["publisher.failover"])
+            .unwatched("no consumer runs");
         bed.both(TABLE).await;
         let mut config = bed.config();
-        let mut pipeline = bed.set_up(&config).await;
+        let mut pipeline = bed.run_setup(&config).await;
         bed.write(config.set("publisher", "failover", true), "walbraid");
         let report = pipeline.run(&["check"]).await.stdout;
         assert!(

@@ -7,7 +7,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn a_row_that_the_subscriber_refuses_stops_at_its_transaction() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.without(&["consumer.on_error"]).watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     bed.subscriber()
         .await
@@ -52,7 +52,10 @@ async fn a_row_that_the_subscriber_refuses_stops_at_its_transaction() {
 
 #[tokio::test]
 async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new()
+        .await
+        .without(&["consumer.on_error", "snapshot.mode"])
+        .watched();
     bed.publisher()
         .await
         .run("CREATE TABLE t (id int PRIMARY KEY, v int)")
@@ -93,7 +96,10 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
 /// Whoever makes what is missing has an empty table, or a column without its values.
 #[tokio::test]
 async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new()
+        .await
+        .without(&["consumer.on_error", "ddl.mode"])
+        .watched();
     bed.both("CREATE SCHEMA s; CREATE TABLE t (id int PRIMARY KEY, v int)")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -142,7 +148,7 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
 
 #[tokio::test]
 async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.without(&["consumer.on_error"]).watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let mut config = bed.config();
     let mut pipeline = bed.pipeline_with(&config).await;
@@ -156,6 +162,7 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
         .await;
     pipeline.catch_up().await;
     let subscriber = bed.subscriber().await;
+    pipeline.expect_damage();
     subscriber.run("DELETE FROM t WHERE id IN (2, 3)").await;
     publisher
         .run("UPDATE t SET v = 1 WHERE id = 2; DELETE FROM t WHERE id = 3")
@@ -202,7 +209,7 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
 
 #[tokio::test]
 async fn a_truncate_that_the_subscribers_own_table_forbids_names_the_setting() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.without(&["consumer.on_error"]).watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let subscriber = bed.subscriber().await;
     subscriber
@@ -222,7 +229,7 @@ async fn a_truncate_that_the_subscribers_own_table_forbids_names_the_setting() {
 
 #[tokio::test]
 async fn a_slot_of_another_plugin_is_refused() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let make = format!(
         "SELECT pg_create_logical_replication_slot('{}', 'test_decoding')",
@@ -236,7 +243,7 @@ async fn a_slot_of_another_plugin_is_refused() {
 #[tokio::test]
 async fn a_topic_with_more_partitions_or_compaction_is_refused() {
     for (key, value) in [("partitions", ""), ("cleanup.policy", "compact")] {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         bed.topic
             .create(if key == "partitions" { 3 } else { 1 })
@@ -253,7 +260,7 @@ async fn a_topic_with_more_partitions_or_compaction_is_refused() {
 
 #[tokio::test]
 async fn a_log_whose_beginning_is_gone_stops_by_name() {
-    let bed = Bed::new().await.bare().unwatched("records are counted");
+    let bed = Bed::new().await.unwatched("records are counted");
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
@@ -282,7 +289,7 @@ async fn a_log_whose_beginning_is_gone_stops_by_name() {
 
 #[tokio::test]
 async fn setup_waits_for_the_end_of_a_run_that_was_killed_while_it_made_the_slot() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let open = bed.publisher().await;
@@ -313,7 +320,7 @@ async fn setup_waits_for_the_end_of_a_run_that_was_killed_while_it_made_the_slot
 
 #[tokio::test]
 async fn a_topic_that_was_made_anew_stops_both_sides_and_setup_says_what_helps() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;

@@ -105,7 +105,7 @@ async fn interleaved(bed: &Bed, pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn streamed_transactions_over_kills_before_their_commit_and_while_they_are_written() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
         .await;
     let small = format!(
@@ -115,7 +115,6 @@ async fn streamed_transactions_over_kills_before_their_commit_and_while_they_are
     bed.publisher().await.run(&small).await;
     let mut config = bed.config();
     config
-        .text("publisher", "streaming", "auto")
         .set("publisher", "two_phase", true)
         .set("producer", "record_bytes_max", 16_384)
         .set("producer", "transaction_memory_bytes", 256 << 10)

@@ -16,7 +16,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 #[tokio::test]
 async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
     const CRASHES: usize = 4;
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both(bank::SCHEMA).await;
     // Nobody flushes often: commits of the last moments, which returned, are lost with the server.
     let mut config = bed.config();
@@ -133,7 +133,7 @@ async fn taken_at(consumer: &Process, times: usize) -> String {
 
 #[tokio::test]
 async fn our_sessions_ended_again_and_again() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(bank::SCHEMA).await;
     let mut config = bed.config();
     config.set("consumer", "workers", 8);
@@ -175,7 +175,7 @@ async fn our_sessions_ended_again_and_again() {
 
 #[tokio::test]
 async fn a_row_locked_by_somebody_else_is_waited_for() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let mut config = bed.config();
     config.set("consumer", "lock_timeout_ms", 300);
@@ -202,7 +202,7 @@ async fn a_row_locked_by_somebody_else_is_waited_for() {
 
 #[tokio::test]
 async fn a_deadlock_with_somebody_else_is_no_stop() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let other = bed.subscriber().await;
     // The apply session looks for a deadlock once; the other session waits with patience for it.
@@ -238,7 +238,7 @@ async fn a_deadlock_with_somebody_else_is_no_stop() {
 
 #[tokio::test]
 async fn read_only_for_a_while() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
@@ -266,7 +266,7 @@ async fn read_only_for_a_while() {
 /// What is applied commits without waiting for a stand-by; so does whoever takes a lane over.
 #[tokio::test]
 async fn a_synchronous_stand_by_that_is_away_keeps_no_lane_from_being_taken() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -307,7 +307,10 @@ async fn name_no_stand_by(subscriber: &Session) {
 /// The consumer's last words do not wait for the stand-by that its offsets wait for.
 #[tokio::test]
 async fn how_a_consumer_ended_is_told_while_its_synchronous_stand_by_is_away() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await)
+        .await
+        .without(&["consumer.on_error"])
+        .watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let subscriber = bed.subscriber().await;
     subscriber
@@ -348,7 +351,7 @@ async fn how_a_consumer_ended_is_told_while_its_synchronous_stand_by_is_away() {
 
 #[tokio::test]
 async fn a_full_disk_is_waited_for() {
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.consumer().expect(&[TARGET]);

@@ -9,7 +9,6 @@ mod long {
     async fn copies_survive_a_crash_of_each_server() {
         let bed = Bed::on(Stack::exclusive().await)
             .await
-            .bare()
             .unwatched("a table that is being copied is not a prefix");
         bed.both("CREATE TABLE t (n int, v text)").await;
         let fill = "INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, 6000) i";

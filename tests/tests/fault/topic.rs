@@ -12,7 +12,6 @@ use walbraid_tests::wait::PATIENCE;
 async fn running() -> (Bed, Pipeline) {
     let bed = Bed::new()
         .await
-        .bare()
         .unwatched("the tests need a topic without other writes");
     bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
     let pipeline = bed.pipeline().await;

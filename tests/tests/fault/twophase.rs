@@ -196,7 +196,7 @@ async fn take_over(bed: &Bed, pipeline: &mut Pipeline) {
 
 #[tokio::test]
 async fn twophase_over_a_crash_of_the_subscriber() {
-    let bed = Bed::on(Stack::own(15, 18).await).await.bare().watched();
+    let bed = Bed::on(Stack::own(15, 18).await).await.watched();
     bed.both(TABLES).await;
     let mut config = two_phase(&bed);
     config
@@ -228,7 +228,7 @@ async fn twophase_soak() {
     let seed: u64 = rand::random();
     eprintln!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let bed = Bed::on(Stack::exclusive().await).await.bare().watched();
+    let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both(TABLES).await;
     let mut pipeline = bed.pipeline_with(&two_phase(&bed)).await;
     life(&bed, &mut pipeline).await;

@@ -42,7 +42,6 @@ mod long {
         // Only a stack with its own broker has that broker's files.
         let bed = Bed::on(Stack::exclusive().await)
             .await
-            .bare()
             .unwatched("the topic is damaged and the table is copied again");
         bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
             .await;

@@ -48,7 +48,10 @@ async fn has_origins(bed: &Bed) -> bool {
 
 #[tokio::test]
 async fn every_command_works_and_check_says_what_is_disabled() {
-    let bed = Bed::new().await.bare().unwatched("the role owns one table");
+    let bed = Bed::new()
+        .await
+        .without(&["consumer.on_error"])
+        .unwatched("the role owns one table");
     let (role, mut config) = owner(&bed).await;
     config.set("consumer", "workers", 3);
     let mut pipeline = bed.pipeline_with(&config).await;
@@ -75,6 +78,7 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     }
 
     // The rollback of a refused row calls no origin function either.
+    pipeline.expect_damage();
     subscriber.run("INSERT INTO t VALUES (50)").await;
     publisher.run("INSERT INTO t VALUES (50)").await;
     let message = pipeline.consumer().stops(27).await;
@@ -99,9 +103,12 @@ async fn every_command_works_and_check_says_what_is_disabled() {
 
 #[tokio::test]
 async fn two_way_replication_and_a_restored_copy_are_refused() {
-    let bed = Bed::new().await.bare().unwatched("nothing is replicated");
+    let bed = Bed::new()
+        .await
+        .without(&["consumer.on_error"])
+        .unwatched("nothing is replicated");
     let (role, config) = owner(&bed).await;
-    let pipeline = bed.set_up(&config).await;
+    let pipeline = bed.run_setup(&config).await;
     for command in ["check", "consume"] {
         let arguments = [command, "--set", "publisher.origin=none"];
         let outcome = pipeline.run(&arguments).await.expect(12);
@@ -130,7 +137,6 @@ async fn two_way_replication_and_a_restored_copy_are_refused() {
 async fn what_is_reported_as_flushed_survives_a_crash() {
     let bed = Bed::on(Stack::own(18, 18).await)
         .await
-        .bare()
         .unwatched("the role owns one table");
     let (_, config) = owner(&bed).await;
     let subscriber = bed.subscriber().await;

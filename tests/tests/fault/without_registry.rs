@@ -121,7 +121,6 @@ mod long {
         let mut random = StdRng::seed_from_u64(seed);
         let bed = Bed::on(Stack::exclusive().await)
             .await
-            .bare()
             .unwatched("the lanes must fall idle");
         bed.both(TABLES).await;
         let mut config = bed.config();
@@ -129,7 +128,6 @@ mod long {
             .remove_section("registry")
             .set("kafka", "partitions", LANES)
             .text("lanes", "key", "id")
-            .text("ddl", "mode", "replicate")
             .set("publisher", "two_phase", true);
         let mut pipeline = bed.set_up(&config).await;
         bed.topic.configure("retention.ms", "30000").await;
@@ -193,7 +191,6 @@ mod long {
     async fn a_released_consumer_follows_a_producer_that_drops_and_regains_its_registry() {
         let bed = Bed::new()
             .await
-            .bare()
             .unwatched("the sides are compared after each transaction");
         bed.both(TABLES).await;
         // Each of these schemas is larger than a record.
@@ -223,10 +220,10 @@ mod long {
                  INSERT INTO held VALUES ({id})"
             );
             publisher.run(&inserts).await;
-            bed.both(&format!("ALTER TABLE t ADD c{id} int")).await;
+            publisher.run(&format!("ALTER TABLE t ADD c{id} int")).await;
             publisher.run(&format!("UPDATE t SET c{id} = 1")).await;
             let consumer = Process::start(&with, &["consume"]);
-            let has_arrived = format!("SELECT count(c{id}) > {id} FROM t");
+            let has_arrived = format!("SELECT count(to_jsonb(t) ->> 'c{id}') > {id} FROM t");
             until("the rows have arrived", PATIENCE, async || {
                 subscriber.holds(&has_arrived).await.then_some(())
             })

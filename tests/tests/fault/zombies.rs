@@ -42,7 +42,9 @@ fn config(bed: &Bed, workers: &str) -> Config {
         .set("consumer", "group", 1)
         .set("consumer", "lock_timeout_ms", 0)
         .text("kafka", "group.instance.id", &bed.name)
-        .set("kafka", "session.timeout.ms", 45_000);
+        .text("ddl", "accepted_drift", "column public.*.writer")
+        // A zombie that outslept its session would join again, in place of the newer owner.
+        .set("kafka", "session.timeout.ms", 290_000);
     config
 }
 
@@ -140,7 +142,7 @@ async fn origins(bed: &Bed) -> usize {
 }
 
 async fn taken_over(former: usize, next: &str, origins_left: RangeInclusive<usize>) {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     bed.both(TABLES).await;
     bed.subscriber().await.run(WRITERS).await;
     let first = config(&bed, &former.to_string());
@@ -181,14 +183,12 @@ async fn a_zombie_with_transactions_in_flight_does_no_harm_to_an_owner_of_other_
 /// the same name.
 #[tokio::test]
 async fn a_zombie_of_one_stream_does_no_harm_to_its_neighbours() {
-    let bed = Bed::new().await.bare().watched();
+    let bed = Bed::new().await.watched();
     let neighbour = Bed::new()
         .await
-        .bare()
         .unwatched("its tables are in the database of the other");
     let second = Bed::new()
         .await
-        .bare()
         .unwatched("its stream is of the publisher of the other");
     bed.both(TABLES).await;
     bed.subscriber().await.run(WRITERS).await;
@@ -207,8 +207,7 @@ async fn a_zombie_of_one_stream_does_no_harm_to_its_neighbours() {
         .text("kafka", "group.id", &second.name)
         .text("subscriber", "url", &second.subscriber_url);
     let mut same_name = second.pipeline_with(&same_name).await;
-    // The next setup recreates the witness's tables, which this stream reports as replaced.
-    same_name.consumer().expect_in_log("table witness.");
+
     let mut pipeline = bed.pipeline_with(&config(&bed, "8")).await;
     let mut beside = config(&neighbour, "8");
     beside.text("subscriber", "url", &bed.subscriber_url);

@@ -18,7 +18,7 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_names_a_full_registry_and_continues_when_it_has_room() {
-        let bed = Bed::new().await.bare().watched();
+        let bed = Bed::new().await.watched();
         bed.both(TABLE).await;
         let registry = Front::of(&bed.stack.addresses.registry_url).await;
         let mut config = bed.config();
@@ -46,7 +46,7 @@ mod long {
 
     #[tokio::test]
     async fn an_exporter_names_a_read_only_subject_and_continues_when_it_is_writable() {
-        let bed = Bed::new().await.bare().unwatched("there is no subscriber");
+        let bed = Bed::new().await.unwatched("there is no subscriber");
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let registry = Front::of(&bed.stack.addresses.registry_url).await;
@@ -81,7 +81,6 @@ mod long {
         let stack = Stack::with_empty_registry().await;
         let bed = Bed::on(stack)
             .await
-            .bare()
             .unwatched("only the teardown meets a fault");
         bed.both(TABLE).await;
         let url = &bed.stack.addresses.registry_url;
@@ -110,8 +109,8 @@ mod long {
     #[tokio::test]
     async fn without_a_registry_a_hidden_roster_keeps_the_shared_slot() {
         let kafka = SecuredKafka::start(1).await;
-        let bed = Bed::new().await.bare().unwatched("no row is written");
-        let second = Bed::new().await.bare().unwatched("no row is written");
+        let bed = Bed::new().await.unwatched("no row is written");
+        let second = Bed::new().await.unwatched("no row is written");
         bed.both(TABLE).await;
         second.subscriber().await.run(TABLE).await;
         let mut config = bed.config();
@@ -126,7 +125,7 @@ mod long {
         joining
             .text("subscriber", "url", &second.subscriber_url)
             .text("kafka", "group.id", "second");
-        second.set_up(&joining).await;
+        second.run_setup(&joining).await;
 
         for operation in ["READ", "WRITE", "DELETE", "DESCRIBE_CONFIGS"] {
             kafka
@@ -149,8 +148,8 @@ mod long {
 
     #[tokio::test]
     async fn the_first_join_needs_the_registry_that_the_stream_uses() {
-        let bed = Bed::new().await.bare().unwatched("no row is written");
-        let second = Bed::new().await.bare().unwatched("no row is written");
+        let bed = Bed::new().await.unwatched("no row is written");
+        let second = Bed::new().await.unwatched("no row is written");
         bed.both(TABLE).await;
         second.subscriber().await.run(TABLE).await;
         let mut first = bed.pipeline().await;
@@ -162,7 +161,7 @@ mod long {
         let without = second.not_set_up(joining.clone().remove_section("registry"));
         let refused = without.run(&["setup"]).await.expect(2).stderr;
         assert!(refused.contains("uses a schema registry"), "{refused}");
-        second.set_up(&joining).await;
+        second.run_setup(&joining).await;
         first.terminate().await;
     }
 }
