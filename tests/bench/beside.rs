@@ -91,8 +91,8 @@ struct TailLatencies {
     over_quiet: Samples,
 }
 
-/// Runs `rounds` rounds with `percent` of the rows. Returns whether the default settings kept the
-/// ceiling, and streaming did no worse than they.
+/// Runs `rounds` rounds with `percent` of the rows. Returns whether `streaming = off` kept the
+/// ceiling, and the default did no worse.
 pub(crate) async fn run(rounds: u32, pace: Pace, percent: u32) -> bool {
     let scale = |full: u64| full * u64::from(percent) / 100;
     let load = LargeLoad {
@@ -100,8 +100,7 @@ pub(crate) async fn run(rounds: u32, pace: Pace, percent: u32) -> bool {
         rows: scale(ROWS).max(1),
         quiet_seconds: scale(latency::SECONDS).max(QUIET_SECONDS_MIN),
     };
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     bed.both(
         "CREATE TABLE bulk (id bigint PRIMARY KEY, customer int NOT NULL, note text NOT NULL)",
     )
@@ -125,8 +124,8 @@ pub(crate) async fn run(rounds: u32, pace: Pace, percent: u32) -> bool {
     }
     println!("p99 beside a large transaction, and over the quiet p99:");
     for (name, tails) in [
-        ("streaming = off, the default", &whole),
-        ("streaming = auto, which init writes", &blocks),
+        ("streaming = off", &whole),
+        ("streaming = auto, the default", &blocks),
         ("native", &theirs),
     ] {
         println!("  {name}: {} ms; {}", tails.milliseconds, tails.over_quiet);

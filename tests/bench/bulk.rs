@@ -6,8 +6,8 @@
 //! stands before the load and one behind it; a rate is taken from the first of them seen on the
 //! subscriber to the last, so that neither side's start counts.
 //!
-//! Our publisher sends a transaction once it is committed, as it does unless told otherwise, or in
-//! blocks before that where the run is told `streamed`.
+//! By default, a producer that starts far behind reads whole transactions. With `streamed`, the
+//! publisher always sends them in blocks.
 
 use std::time::{Duration, Instant};
 
@@ -153,7 +153,7 @@ pub(crate) async fn run(part: &str, rounds: u32, streamed: bool) -> bool {
         part => part == load.name(),
     };
     let loads: Vec<Load> = Load::ALL.into_iter().filter(is_wanted).collect();
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
     bed.both(
         "CREATE TABLE bulk (id bigint PRIMARY KEY, customer int NOT NULL, amount numeric NOT NULL,
              note text NOT NULL, at timestamptz NOT NULL);
@@ -226,7 +226,7 @@ async fn written(bed: &Bed, load: Load) {
 async fn our_round(bed: &Bed, load: Load, streamed: bool) -> (f64, u64) {
     let mut config = bed.config();
     if streamed {
-        config.text("publisher", "streaming", "auto");
+        config.text("publisher", "streaming", "parallel");
     }
     let config = bed.write(&config, "bulk");
     command(&config, &["setup"]).await.expect(0);

@@ -33,7 +33,7 @@ pub(crate) async fn run(rows: u32) -> bool {
 }
 
 async fn measure(method: CloneMethod, rows: u64) -> f64 {
-    let cluster = ClusterBed::for_clone(MAJOR).await.bare();
+    let cluster = ClusterBed::for_clone(MAJOR).await;
     let (bed, publisher) = (&cluster.bed, cluster.bed.publisher().await);
     let fill = format!(
         "CREATE TABLE accounts AS SELECT id, 0 AS balance FROM generate_series(1, {rows}) id;

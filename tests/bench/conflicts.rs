@@ -6,8 +6,6 @@
 //! them pay, and with eight workers whatever they cost. Nothing waits in the server, so there is
 //! nothing to gain: the figure is the worst share's ratio to one connection.
 
-use walbraid_tests::bed::Bed;
-
 use crate::backlog::drained;
 use crate::small;
 use crate::summary::{Samples, Verdict};
@@ -21,8 +19,7 @@ const FLOOR: f64 = 0.9;
 
 /// Runs `rounds` rounds; true when no share fell below the floor.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     let mut written = 0;
     let mut worst = f64::INFINITY;
     for share in SHARES {

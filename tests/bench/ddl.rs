@@ -91,8 +91,7 @@ fn configure(bed: &Bed, mode: &str) -> Config {
 
 /// The median rate of a backlog with both modes on, relative to both off.
 async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     bed.both("ALTER TABLE sold ADD id bigserial").await;
     bed.subscriber().await.run("TRUNCATE stock").await;
     let mut pipeline = bed.pipeline_with(&configure(&bed, "replicate")).await;
@@ -130,7 +129,7 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
 
 /// The median CPU time of an UPDATE of all rows in a transaction with DDL, relative to one without.
 async fn compare_backfills(rounds: u32, rows: u32) -> f64 {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.both(
         "CREATE TABLE filled (id int PRIMARY KEY, amount int, note text)
          WITH (autovacuum_enabled = off)",
@@ -171,8 +170,7 @@ async fn compare_backfills(rounds: u32, rows: u32) -> f64 {
 /// The duration of a concurrent index build on a table that is being written to, and the longest
 /// lag of those writes in milliseconds.
 async fn measure_index_build() -> (f64, f64) {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     bed.subscriber().await.run("TRUNCATE stock").await;
     // The rows with negative keys are never updated. Each keeps the subscriber busy for a second.
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -220,7 +218,7 @@ async fn measure_index_build() -> (f64, f64) {
 }
 
 async fn create_tables(tables: u32) -> Bed {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let create = |number| {
         format!(
             "CREATE TABLE t{number} (id bigserial PRIMARY KEY, code varchar(20) UNIQUE, name text,

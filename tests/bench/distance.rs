@@ -7,7 +7,6 @@
 
 use std::time::{Duration, Instant};
 
-use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 use walbraid_tests::proxy::Proxy;
 use walbraid_tests::session::{Session, with_port};
@@ -25,8 +24,7 @@ const FLOOR: f64 = 0.6;
 
 /// Runs `rounds` rounds; true when the floor was reached.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     let proxy = Proxy::to(&address(&bed.subscriber_url)).await;
     let url = with_port(&bed.subscriber_url, proxy.port());
     let through = || {

@@ -15,8 +15,7 @@ const TRANSACTIONS: u64 = 100_000;
 
 /// Runs `rounds` rounds; true when the floor was reached.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     let (mut ours, mut theirs) = (Samples::default(), Samples::default());
     let mut written = 0;
     for round in 1..=rounds {

@@ -139,7 +139,7 @@ async fn compare_throughput(load: Load, rounds: u32, transactions: u64) -> bool 
     if let Some(other) = std::env::var_os("WALBRAID_BENCH_BASELINE") {
         return baseline::compare_binaries(other.into(), load, rounds, transactions).await;
     }
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let (publisher, peer) = (bed.publisher().await, format!("{}_debezium", bed.name));
     match load {
         Load::Tables => small::prepare(&bed).await,
@@ -283,7 +283,7 @@ async fn start_sampled_export(bed: &Bed) -> (PathBuf, Process) {
 
 /// The lag of `t` while a table that the same transactions change is exported again.
 async fn measure_lag_beside_rows(rows: u64) -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let create = format!(
         "CREATE TABLE large AS SELECT i AS id, md5(i::text) AS v, now() AS at
          FROM generate_series(1, {rows}) i; ALTER TABLE large ADD PRIMARY KEY (id)"
@@ -315,7 +315,7 @@ async fn measure_lag_beside_rows(rows: u64) -> bool {
 }
 
 async fn measure_latency() -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let (_, process) = start_sampled_export(&bed).await;
     let insert = |id| format!("INSERT INTO t VALUES ({id})");
     let delays = sample_delays(&bed, insert, moment(LATENCY_TIME)).await;
@@ -332,7 +332,7 @@ fn judge_latency(name: &str, delays: &Samples) -> bool {
 }
 
 async fn measure_large_transaction(rows: u64) -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let create = "CREATE TABLE t (id bigint PRIMARY KEY, v text, at timestamptz DEFAULT now())";
     bed.publisher().await.run(create).await;
     let insert = format!("INSERT INTO t SELECT i, md5(i::text) FROM generate_series(1, {rows}) i");
@@ -342,7 +342,7 @@ async fn measure_large_transaction(rows: u64) -> bool {
 }
 
 async fn measure_many_tables(tables: u64) -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let publisher = bed.publisher().await;
     for number in 0..tables {
         publisher

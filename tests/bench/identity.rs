@@ -55,7 +55,7 @@ async fn print_wal_cost(publisher: &Session) {
 
 /// Runs `rounds` rounds; true when none took longer than the ceiling.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
     print_wal_cost(&bed.publisher().await).await;
     bed.both(&format!(
         "CREATE TABLE reading (device int, kind int, at timestamptz, value numeric, note text);

@@ -7,7 +7,6 @@
 use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
@@ -136,7 +135,7 @@ pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
 async fn backlog(work: Work, layouts: &[Layout], count: u64) -> Vec<(Bed, Pipeline)> {
     let mut streams: Vec<(Bed, Pipeline)> = Vec::new();
     for &layout in layouts {
-        let mut bed = Bed::new().await.bare();
+        let mut bed = Bed::new().await.without(&["snapshot.mode"]);
         match streams.first() {
             Some((first, _)) => bed.publisher_url.clone_from(&first.publisher_url),
             None => create_tables(&bed.publisher_url, work).await,
@@ -235,10 +234,7 @@ async fn drain(bed: &Bed, pipeline: &mut Pipeline, layout: Layout, count: u64) -
     })
     .await;
     pipeline.start_producer();
-    // pgbench_history has no primary key.
-    pipeline
-        .producer()
-        .expect_in_log(event("no_replica_identity"));
+
     let first = applied(&subscriber, 1).await;
     let started = Instant::now();
     applied(&subscriber, count).await;

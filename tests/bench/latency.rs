@@ -43,8 +43,7 @@ struct RoundQuantiles {
 
 /// Runs `rounds` rounds in alternating order. Returns whether all limits were kept.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     let mut systems =
         ["walbraid", "Kafka alone", "native"].map(|name| (name, RoundQuantiles::default()));
     let (mut excesses, mut written) = (Samples::default(), 0);

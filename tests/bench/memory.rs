@@ -16,8 +16,7 @@ const LONGEST: Duration = Duration::from_secs(1200);
 
 /// Runs a tenth and the whole of `transactions`; true when every peak is under the ceiling.
 pub(crate) async fn run(transactions: u64) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     let mut written = 0;
     let mut worst = 0;
     for backlog in [transactions / 10, transactions] {

@@ -21,8 +21,7 @@ const POOLS: [(u32, f64, f64); 3] = [(4, 2.0, 2.0), (8, 4.0, 5.5), (16, 6.0, 9.0
 
 /// Runs `rounds` rounds; true when all floors were reached.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     stall(&bed).await;
     let mut one = Samples::default();
     let mut many = POOLS.map(|_| Samples::default());

@@ -25,15 +25,13 @@ pub(crate) async fn run(tables: u32) -> bool {
 }
 
 async fn measure(tables: u32) -> f64 {
-    let (bed, numbers) = (Bed::new().await.bare(), Vec::from_iter(0..tables));
+    let (bed, numbers) = (Bed::new().await, Vec::from_iter(0..tables));
     let publisher = bed.publisher().await;
     for batch in numbers.chunks(BATCH_TABLES) {
         let create = |number| format!("CREATE TABLE t{number} (id bigserial PRIMARY KEY, v text);");
         bed.both(&String::from_iter(batch.iter().map(create))).await;
     }
-    let mut config = bed.config();
-    config.text("sequences", "mode", "replicate");
-    let mut pipeline = bed.pipeline_with(&config).await;
+    let mut pipeline = bed.pipeline().await;
     for batch in numbers.chunks(BATCH_TABLES) {
         let insert = |number| format!("INSERT INTO t{number} DEFAULT VALUES;");
         publisher

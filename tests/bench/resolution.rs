@@ -63,8 +63,7 @@ pub(crate) async fn run(rounds: u32, transactions: u64) -> bool {
 
 /// The rates against `group = 1`, and the microseconds of a local DELETE by key.
 async fn throughput(rounds: u32, transactions: u64) -> ([Verdict<'static>; 2], f64) {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     let (mut ungrouped, mut convergent) = (bed.config(), bed.config());
     ungrouped.set("consumer", "group", 1);
     convergent.text("conflicts", "policy", "last_update_wins");

@@ -14,7 +14,7 @@ pub(crate) async fn run(times: u32) -> bool {
     let seed = rand::random();
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.both(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;

@@ -25,7 +25,7 @@ fn create_table(number: u32) -> String {
 }
 
 pub(crate) async fn run(tables: u32) -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let statements = Vec::from_iter((0..tables).map(create_table));
     for batch in statements.chunks(BATCH_TABLES).map(<[String]>::concat) {

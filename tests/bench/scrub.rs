@@ -64,7 +64,7 @@ async fn measure_round(bed: &Bed, percent: u32, written: &mut u64) -> [f64; 3] {
     let has_run = bed
         .subscriber()
         .await
-        .holds("SELECT count(*) > 0 FROM walbraid.scrub_tables")
+        .holds("SELECT count(turn_at) > 0 FROM walbraid.scrub_tables")
         .await;
     assert_eq!(has_run, percent > 0);
     pipeline.terminate().await;
@@ -78,8 +78,7 @@ async fn measure_round(bed: &Bed, percent: u32, written: &mut u64) -> [f64; 3] {
 }
 
 async fn measure_load(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     bed.both("VACUUM").await;
     let mut written = 0;
     let mut excesses: [Samples; 3] = Default::default();
@@ -169,7 +168,7 @@ async fn measure_pages() -> bool {
 }
 
 async fn measure_pass() -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
     bed.both(
         "CREATE TABLE large AS SELECT id, id % 100 AS kind, lpad(id::text, 210) AS note
              FROM generate_series(1, 4000000) id;
@@ -190,7 +189,7 @@ async fn measure_pass() -> bool {
 }
 
 async fn measure_detection() -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
     bed.both(&format!(
         "DO $$ BEGIN FOR n IN 1..{TABLES} LOOP
              EXECUTE format('CREATE TABLE t%1$s (id int PRIMARY KEY, v int);

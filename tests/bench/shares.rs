@@ -43,7 +43,7 @@ pub(crate) async fn run() -> bool {
 }
 
 async fn measure_workload(workload: &ShareWorkload) -> WorkloadShares {
-    let source = Bed::new().await.bare();
+    let source = Bed::new().await.without(&["snapshot.mode"]);
     workload.create_tables(&source).await;
     source.both("VACUUM ANALYZE").await;
     let parallel = BacklogStream::set_up(&source, workload, Some(WORKERS)).await;

@@ -14,6 +14,13 @@ use walbraid_tests::wait::until;
 /// in a window, and all of it stays in memory.
 pub(crate) const STOCK_ROWS: u64 = 500_000;
 
+/// A prepared place. Its tables are equal whenever a stream is set up, so none needs a copy.
+pub(crate) async fn open_bed() -> Bed {
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
+    prepare(&bed).await;
+    bed
+}
+
 /// Makes the tables on both sides, filled alike, and the procedure that writes on the publisher.
 pub(crate) async fn prepare(bed: &Bed) {
     bed.both(&format!(

@@ -54,7 +54,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u32) -> Option<bool> {
 
 /// Tables `t0`, `t1`, … on both sides, with rows of about 100 bytes on the publisher.
 async fn filled(tables: u32, rows: u32) -> Bed {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     for table in 0..tables {
         let create = format!("CREATE TABLE t{table} (id int8, n int, at timestamptz, note text)");
@@ -163,7 +163,7 @@ async fn start(bed: &Bed) -> Pipeline {
 }
 
 async fn start_after(bed: &Bed, setup: &[&str]) -> Pipeline {
-    let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
+    let mut pipeline = bed.not_set_up(&bed.config());
     pipeline.run(setup).await.expect(0);
     pipeline.start_producer();
     pipeline.start_consumer();

@@ -17,8 +17,7 @@ const FLOOR: f64 = 4.0;
 
 /// Runs `rounds` rounds; true when the floor was reached.
 pub(crate) async fn run(rounds: u32) -> bool {
-    let bed = Bed::new().await.bare();
-    small::prepare(&bed).await;
+    let bed = small::open_bed().await;
     stall(&bed).await;
     users(&bed).await;
     let (mut one, mut many) = (Samples::default(), Samples::default());

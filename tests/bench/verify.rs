@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::clients::Client;
+use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 
@@ -23,7 +24,10 @@ const CHECKSUM: &str = "SELECT sum(hashtextextended(a::text, 0)) FROM pgbench_ac
 
 /// `scale` is pgbench's: 100,000 accounts each.
 pub(crate) async fn run(scale: u32) -> bool {
-    let (bed, program) = (Bed::new().await.bare(), Client::find("pgbench").await);
+    let (bed, program) = (
+        Bed::new().await.without(&["snapshot.mode"]),
+        Client::find("pgbench").await,
+    );
     let pgbench = |url: &str, arguments: &str| {
         let mut command = Command::new(&program.path);
         command
@@ -44,6 +48,8 @@ pub(crate) async fn run(scale: u32) -> bool {
         .run("UPDATE pgbench_accounts SET abalance = 1 WHERE aid = 0")
         .await;
     let mut pipeline = bed.pipeline().await;
+    let found = event("table_out_of_sync").with("pgbench_accounts");
+    pipeline.consumer().expect_in_log(found);
     let mut load = pgbench(&bed.publisher_url, "-n -c 4 -R 200 -T 3600");
     pipeline.catch_up().await;
     let (mut ratios, mut memory, mut pause) = (Samples::default(), 0, Duration::ZERO);

@@ -16,7 +16,8 @@ const IDLE: Duration = Duration::from_secs(30);
 pub(super) async fn run(percent: u32) -> (String, bool) {
     let used = (TABLES * percent / 100).clamp(1, TABLES);
     println!("== {TABLES} tables, of which {used} are used");
-    let bed = Bed::new().await.bare();
+    // A copy would be the first use of every table.
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
     bed.both(drain::MARKERS).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let create = for_each_table(
@@ -26,7 +27,7 @@ pub(super) async fn run(percent: u32) -> (String, bool) {
     tokio::join!(publisher.run(&create), subscriber.run(&create));
     bed.both("VACUUM ANALYZE pg_class, pg_attribute, pg_type, pg_index, pg_constraint, pg_depend")
         .await;
-    let config = bed.set_up(&bed.config().bare()).await.config;
+    let config = bed.set_up(&bed.config()).await.config;
     let servers = super::servers(&bed).await;
 
     publisher.run("INSERT INTO marker VALUES (1)").await;

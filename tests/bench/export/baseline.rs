@@ -17,7 +17,8 @@ pub(super) async fn compare_binaries(
     rounds: u32,
     transactions: u64,
 ) -> bool {
-    let bed = Bed::new().await.bare();
+    // The other binary would need its own DDL capture.
+    let bed = Bed::new().await.without(&["ddl.mode"]);
     let publisher = bed.publisher().await;
     let peer = format!("{}_baseline", bed.name);
     let mut config = bed.config();

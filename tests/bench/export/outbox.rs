@@ -53,7 +53,7 @@ pub(super) async fn write_events(publisher: &Session, first: u64, last: u64) {
 }
 
 pub(super) async fn measure_latency() -> bool {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let publisher = bed.publisher().await;
     publisher.run(TABLE).await;
     let config = set_up(&bed, "never", Load::Outbox).await;

@@ -12,7 +12,8 @@ const CEILING_BYTES: u64 = 200_000_000;
 
 /// Half of the keys are stale, so that both the copy's keys and the stale ones need memory.
 pub(super) async fn measure_memory(keys: u64) -> bool {
-    let bed = Bed::new().await.bare();
+    // The repair must not begin before it is timed.
+    let bed = Bed::new().await.without(&["export.on_rewrite"]);
     let publisher = bed.publisher().await;
     let stale = keys / 2;
     let create = format!(

@@ -31,7 +31,11 @@ impl NodePair {
     /// Sets up both streams, and starts nothing.
     async fn new(schema: &str, adjust: impl Fn(&mut Config)) -> Self {
         let stack = Stack::shared().await;
-        let bed = async || Bed::on(stack.between(&stack, &stack)).await.bare();
+        let bed = async || {
+            Bed::on(stack.between(&stack, &stack))
+                .await
+                .without(&["snapshot.mode"])
+        };
         let beds = [bed().await, bed().await];
         let nodes = [beds[0].publisher().await, beds[0].subscriber().await];
         tokio::join!(nodes[0].run(schema), nodes[1].run(schema));
@@ -155,7 +159,7 @@ pub(super) async fn idle_records() -> (f64, f64) {
     pair.settle().await;
     let (there, back) = tokio::join!(records_a_day(&pair.beds[0]), records_a_day(&pair.beds[1]));
     pair.finish().await;
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.both(TABLE).await;
     let mut config = bed.config();
     with_lanes(&mut config);

@@ -29,7 +29,7 @@ pub(crate) struct ScaleDeployment {
 impl ScaleDeployment {
     /// Creates the application's schema on the publisher.
     pub(crate) async fn create(schema: &[String]) -> Self {
-        Self::create_on(Bed::new().await.bare(), schema).await
+        Self::create_on(Bed::new().await, schema).await
     }
 
     pub(crate) async fn create_on(bed: Bed, schema: &[String]) -> Self {

@@ -73,7 +73,7 @@ pub(crate) struct ShapeContest<'a> {
 
 impl<'a> ShapeContest<'a> {
     pub(crate) async fn prepare(stack: &Stack, workload: &'a ShapeWorkload) -> Self {
-        let bed = Bed::on(stack.between(stack, stack)).await.bare();
+        let bed = Bed::on(stack.between(stack, stack)).await;
         let publisher = bed.publisher().await;
         // Autovacuum would add WAL to some backlogs, and take a core from one contender.
         publisher.run("ALTER SYSTEM SET autovacuum = off").await;
@@ -82,7 +82,7 @@ impl<'a> ShapeContest<'a> {
             bed.both("CREATE EXTENSION vector").await;
         }
         let filler_bed = if workload.kind == ShapeKind::BehindVacuum {
-            let other = Bed::new().await.bare();
+            let other = Bed::new().await;
             other.publisher().await.run(FILLER_TABLE).await;
             Some(other)
         } else {

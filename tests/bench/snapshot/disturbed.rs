@@ -64,7 +64,7 @@ pub(super) async fn kills(scale: u32) -> bool {
     let seed = rand::random();
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let (bed, program) = (Bed::new().await.bare(), Client::find("pgbench").await);
+    let (bed, program) = (Bed::new().await, Client::find("pgbench").await);
     let pgbench = |url: &str, arguments: &str| {
         let mut command = Command::new(&program.path);
         command
