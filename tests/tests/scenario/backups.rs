@@ -27,9 +27,7 @@ const SCHEMA_DUMP: &str = r#"pg_dump -Fc --schema-only "$FROM" | pg_restore -d "
 
 /// A bed whose servers have the version of the programs.
 pub(crate) async fn bed_for(programs: &Client) -> Bed {
-    Bed::on(Stack::own(programs.major, programs.major).await)
-        .await
-        .bare()
+    Bed::on(Stack::own(programs.major, programs.major).await).await
 }
 
 /// Creates a database beside the one at `url`, and returns its URL.
@@ -77,12 +75,7 @@ async fn assert_usable(programs: &Client, url: &str, owner: &str, kind: &str) {
 /// Installs everything on both servers: the capture, schema `walbraid` and delete tracking. The
 /// application belongs to an ordinary role with the bed's name. Returns the bed of the way back.
 async fn install(bed: &Bed) -> Bed {
-    let (owner, back) = (
-        &bed.name,
-        Bed::on(bed.stack.between(&bed.stack, &bed.stack))
-            .await
-            .bare(),
-    );
+    let (owner, back) = (&bed.name, bed.open_beside().await);
     bed.both(&format!(
         "CREATE ROLE {owner} LOGIN PASSWORD 'secret'; ALTER DATABASE {owner} OWNER TO {owner};
          SET ROLE {owner}; {APPLICATION} INSERT INTO items VALUES (1, 'a'), (2, 'b');
@@ -93,7 +86,7 @@ async fn install(bed: &Bed) -> Bed {
     bed.subscriber().await.run(&publish).await;
     let (there, here) = (&bed.publisher_url, &bed.subscriber_url);
     for (own, other, from, to) in [(bed, &back, there, here), (&back, bed, here, there)] {
-        let mut config = own.config();
+        let mut config = own.config().without(&["snapshot.mode"]);
         config
             .text("publisher", "url", from)
             .text("publisher", "keyless_tables", "full")
@@ -145,7 +138,7 @@ async fn the_owner_backs_up_and_restores_as_the_manual_says() {
 #[tokio::test]
 async fn setup_says_how_to_back_up_and_replaces_a_schema_that_was_restored_without_data() {
     let programs = Client::find("pg_dump").await;
-    let bed = bed_for(&programs).await;
+    let bed = bed_for(&programs).await.bare();
     bed.both(APPLICATION).await;
     let mut config = replicating(&bed);
     config.set("conflicts", "track_deletes", true);
@@ -182,7 +175,7 @@ mod long {
 
     async fn check_every_kind_of_copy(major: u32) {
         let programs = Client::find_version("pg_dump", major).await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         let _back = install(&bed).await;
         let owner = &bed.name;
         for (server, url) in [

@@ -41,8 +41,9 @@ struct MappedStream {
 impl SharedSubscriber {
     /// Runs `decoys`. Schema `public` and the schemas that they create must then stay as they are.
     async fn new(decoys: &str) -> Self {
-        let bed =
-            crate::schema_diff::create_schema::long::bed(&Client::find("pg_dump").await).await;
+        let bed = crate::schema_diff::create_schema::long::bed(&Client::find("pg_dump").await)
+            .await
+            .bare();
         Self::in_bed(bed, decoys).await
     }
 
@@ -62,7 +63,7 @@ impl SharedSubscriber {
 
     /// Creates an empty publisher database. `pairs` are the unquoted sources and targets.
     async fn add_stream(&self, pairs: &[(&str, &str)]) -> MappedStream {
-        let mut bed = create_bed_beside(&self.bed).await;
+        let mut bed = self.bed.open_beside().await;
         bed.subscriber_url.clone_from(&self.bed.subscriber_url);
         let to_owned = |(source, target): &(&str, &str)| (source.to_string(), target.to_string());
         let pairs = pairs.iter().map(to_owned).collect();
@@ -112,7 +113,7 @@ impl MappedStream {
     async fn compare_with_renamed(&self, options: &str, except: &[&str]) {
         // PostgreSQL spells some expressions differently once it has read its own output, so the
         // subscriber's definitions are copied too.
-        let (bed, copy) = (&self.bed, create_bed_beside(&self.bed).await);
+        let (bed, copy) = (&self.bed, self.bed.open_beside().await);
         tokio::join!(
             dump::copy_database(&bed.publisher_url, &copy.publisher_url, ""),
             dump::copy_database(&bed.subscriber_url, &copy.subscriber_url, "--schema-only"),
@@ -157,12 +158,6 @@ impl MappedStream {
             session.run(&sql).await;
         }
     }
-}
-
-async fn create_bed_beside(bed: &Bed) -> Bed {
-    Bed::on(bed.stack.between(&bed.stack, &bed.stack))
-        .await
-        .bare()
 }
 
 fn quote(name: &str) -> String {

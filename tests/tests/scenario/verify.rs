@@ -28,7 +28,7 @@ async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
 
 #[tokio::test]
 async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let table = "CREATE TABLE t (id int PRIMARY KEY, at timestamp, day date, list timestamp[])";
     publisher.run(table).await;
@@ -42,6 +42,7 @@ async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone
     publisher.run(rows).await;
     pipeline.catch_up().await;
     verify(&pipeline, &[], 0).await;
+    pipeline.expect_damage();
     subscriber
         .run("DELETE FROM t WHERE id = 1; UPDATE t SET list = '{}' WHERE id = 2")
         .await;
@@ -54,7 +55,7 @@ async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone
 
 #[tokio::test]
 async fn a_stream_at_rest_is_compared_and_repaired() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await.without(&["snapshot.mode"]);
     bed.both(
         r#"CREATE TABLE keyed (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, "it's" text,
                                size int GENERATED ALWAYS AS (length("it's")) STORED);
@@ -132,14 +133,14 @@ mod long {
         tokio::join!(write(1), write(1), write(2), work);
     }
 
-    async fn start(partitions: u32, order: &str) -> (Bed, Pipeline) {
-        let bed = Bed::new().await.bare();
+    async fn start(bed: Bed, partitions: u32, order: &str) -> (Bed, Pipeline) {
         bed.both(
             "CREATE TABLE hot1 (id int PRIMARY KEY, n int); CREATE TABLE history (id int);
-             CREATE TABLE hot2 (LIKE hot1 INCLUDING ALL);
-             INSERT INTO hot1 SELECT generate_series(1, 30), 0; INSERT INTO hot2 TABLE hot1",
+             CREATE TABLE hot2 (LIKE hot1 INCLUDING ALL)",
         )
         .await;
+        let fill = "INSERT INTO hot1 SELECT generate_series(1, 30), 0; INSERT INTO hot2 TABLE hot1";
+        bed.publisher().await.run(fill).await;
         let mut config = bed.config();
         if partitions > 1 {
             config
@@ -153,7 +154,7 @@ mod long {
     }
 
     async fn verify_and_repair_under_load(partitions: u32, order: &str, runs: u32) {
-        let (bed, mut pipeline) = start(partitions, order).await;
+        let (bed, mut pipeline) = start(Bed::new().await, partitions, order).await;
         pipeline
             .consumer()
             .expect_in_log("update_missing")
@@ -162,6 +163,7 @@ mod long {
             for _ in 0..runs {
                 verify(&pipeline, &[], 0).await;
             }
+            pipeline.expect_damage();
             let damage = "UPDATE hot2 SET n = -1 WHERE id = 25; DELETE FROM hot1 WHERE id = 1;
                           INSERT INTO history VALUES (1)";
             bed.subscriber().await.run(damage).await;
@@ -191,7 +193,7 @@ mod long {
     async fn the_stream_continues_if_verify_freezes_while_it_pauses_the_consumer() {
         const HELD: &str = "SELECT EXISTS (SELECT FROM walbraid.holds
                                            WHERE request ->> 'phase' IN ('Pause', 'Advance'))";
-        let (bed, mut pipeline) = start(1, "total").await;
+        let (bed, mut pipeline) = start(Bed::new().await, 1, "total").await;
         let subscriber = bed.subscriber().await;
         // Only a change that arrives shows that the producer holds the slot.
         bed.publisher().await.run("UPDATE hot1 SET n = 0").await;
@@ -217,7 +219,7 @@ mod long {
 
     #[tokio::test]
     async fn filters_types_collations_and_a_truncate_cause_no_false_alarm() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await.without(&["snapshot.mode"]);
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher
             .run(
@@ -298,7 +300,7 @@ mod long {
 
     #[tokio::test]
     async fn open_and_prepared_transactions_versions_and_encodings_do_not_matter() {
-        let bed = Bed::on(Stack::own(19, 14).await).await.bare();
+        let bed = Bed::on(Stack::own(19, 14).await).await;
         let admin = Session::open(&bed.stack.addresses.subscriber_url).await;
         let name = &bed.name;
         admin.run(&format!("DROP DATABASE {name}")).await;
@@ -331,6 +333,7 @@ mod long {
         }
         publisher.run("COMMIT PREPARED 'p'").await;
         verify(&pipeline, &[], 0).await;
+        pipeline.expect_damage();
         bed.subscriber()
             .await
             .run("UPDATE account SET owner = 'Zoé' WHERE id = 1")
@@ -350,7 +353,7 @@ mod long {
 
     #[tokio::test]
     async fn commits_that_become_visible_out_of_order_are_aligned() {
-        let bed = Bed::on(Stack::own(14, 19).await).await.bare();
+        let bed = Bed::on(Stack::own(14, 19).await).await;
         bed.both("CREATE TABLE t (id int)").await;
         let mut pipeline = bed.pipeline().await;
         let write = async |settings: &str, statement: &str| {
@@ -430,7 +433,7 @@ mod long {
 
     #[tokio::test]
     async fn a_two_way_stream_reports_only_the_differences_that_persist() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await.without(&["snapshot.mode"]);
         bed.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1), (2)")
             .await;
         let mut pipeline = bed
@@ -462,7 +465,7 @@ mod long {
 
     #[tokio::test]
     async fn values_that_hash_alike_in_an_index_are_differences() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await.without(&["snapshot.mode"]);
         bed.both(
             "CREATE DOMAIN code AS varchar(9) COLLATE \"POSIX\" CHECK (VALUE <> '');
              CREATE TABLE t (id int PRIMARY KEY, i int8, j int2, a text, b code, c char(3),
@@ -498,16 +501,20 @@ mod long {
 
     #[tokio::test]
     async fn cutover_refuses_writes_and_differences_and_then_sets_the_sequences() {
-        let (bed, mut pipeline) = start(1, "total").await;
+        let bed = Bed::new().await.without(&["sequences.mode"]);
+        let (bed, mut pipeline) = start(bed, 1, "total").await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-        bed.both(
-            "CREATE SEQUENCE \"it's\" INCREMENT -1; CREATE SEQUENCE ahead;
+        publisher
+            .run(
+                "CREATE SEQUENCE \"it's\" INCREMENT -1; CREATE SEQUENCE ahead;
              CREATE SEQUENCE ids; ALTER TABLE hot1 ALTER id SET DEFAULT nextval('ids')",
-        )
-        .await;
+            )
+            .await;
+        pipeline.catch_up().await;
         publisher
             .run("SELECT setval('\"it''s\"', -40), nextval('ahead'), nextval('ids')")
             .await;
+        pipeline.expect_damage();
         subscriber
             .run("SELECT setval('ahead', 99); DELETE FROM hot2 WHERE id = 30")
             .await;

@@ -234,7 +234,8 @@ async fn random_schemas_with_random_values_and_statements() {
     let first = setting("WALBRAID_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
     let rounds = setting("WALBRAID_ROUNDS").unwrap_or(soak::count(50, 500));
     eprintln!("{rounds} rounds from seed {first} on");
-    let bed = Bed::new().await.bare();
+    // Each side gets its own DDL, and a copy of a new table would hide what the stream applies.
+    let bed = Bed::new().await.without(&["ddl.mode", "snapshot.mode"]);
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;
     let mut pipeline = bed.pipeline().await;
     // A table is marked until the subscriber has repeated the DDL.
@@ -276,6 +277,7 @@ async fn random_schemas_with_random_values_and_statements() {
             start + BATCH - 1
         );
     }
+    assert_eq!(pipeline.consumer().count_in_log("the scrub found"), 0);
     assert!(tally.taken > 2 * tally.refused, "{tally:?}");
     pipeline.terminate().await;
 }

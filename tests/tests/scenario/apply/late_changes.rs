@@ -95,14 +95,14 @@ async fn await_transaction(bed: &Bed, number: u32) {
 
 /// Sets up a stream, and writes the load to Kafka.
 async fn write_backlog(bed: &Bed, seed: u64) -> Pipeline {
-    bed.both(TABLES).await;
-    bed.subscriber().await.run(STALL).await;
+    bed.publisher().await.run(TABLES).await;
     let mut config = bed.config();
     config
         .set("consumer", "workers", 8)
         .set("consumer", "group", 32)
         .text("consumer", "parallel_safe", "public.account");
     let mut pipeline = bed.set_up(&config).await;
+    bed.subscriber().await.run(STALL).await;
     pipeline.start_producer();
     bed.publisher().await.run(&build_load(seed)).await;
     pipeline
@@ -119,7 +119,7 @@ async fn read_explained(pipeline: &Pipeline) -> Value {
 async fn split_units_show_only_prefixes_through_kills_and_local_ddl() {
     for seed in soak::seeds(10) {
         eprintln!("seed {seed}");
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         let mut pipeline = write_backlog(&bed, seed).await;
         let watch = Watch::start(&bed.subscriber_url, IS_PREFIX).await;
         pipeline.start_consumer();
@@ -140,7 +140,7 @@ async fn split_units_show_only_prefixes_through_kills_and_local_ddl() {
 #[tokio::test]
 async fn a_hot_row_delays_only_its_own_changes_unless_a_slot_reads_them() {
     for has_slot in [false, true] {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         let mut pipeline = write_backlog(&bed, 1).await;
         let subscriber = bed.subscriber().await;
         if has_slot {
@@ -162,7 +162,7 @@ async fn a_hot_row_delays_only_its_own_changes_unless_a_slot_reads_them() {
 
 #[tokio::test]
 async fn a_slot_that_appears_among_split_units_reads_the_changes_in_order() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let mut pipeline = write_backlog(&bed, 1).await;
     let subscriber = bed.subscriber().await;
     let set_stall = async |seconds: f32| {

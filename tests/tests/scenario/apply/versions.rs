@@ -5,10 +5,7 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::soak;
 use walbraid_tests::stack::Stack;
 
-async fn check(publisher: u32, subscriber: u32) {
-    let bed = Bed::on(Stack::own(publisher, subscriber).await)
-        .await
-        .bare();
+async fn check(bed: Bed) {
     bed.both(bank::SCHEMA).await;
     bed.both(
         "CREATE TABLE big (id int PRIMARY KEY, v text); ALTER TABLE big REPLICA IDENTITY FULL",
@@ -49,19 +46,20 @@ async fn check(publisher: u32, subscriber: u32) {
 
 #[tokio::test]
 async fn from_the_oldest_to_the_newest() {
-    check(14, 19).await;
+    check(Bed::on(Stack::own(14, 19).await).await).await;
 }
 
 #[tokio::test]
 async fn from_the_newest_to_the_oldest() {
-    check(19, 14).await;
+    check(Bed::on(Stack::own(19, 14).await).await).await;
 }
 
 #[tokio::test]
 async fn between_versions_in_the_middle() {
     let pairs = soak::versions(&[(15, 17), (16, 15), (17, 16)], &[(14, 18), (18, 14)]);
     for (publisher, subscriber) in pairs {
-        check(publisher, subscriber).await;
+        let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
+        check(bed.bare()).await;
     }
 }
 
@@ -69,7 +67,7 @@ async fn between_versions_in_the_middle() {
 async fn version_19_replicates_with_wal_level_replica() {
     let stack = Stack::own(19, 19).await;
     stack.configure_publisher(&[("wal_level", "replica")]).await;
-    let bed = Bed::on(stack).await.bare();
+    let bed = Bed::on(stack).await;
     bed.both(bank::SCHEMA).await;
     bed.not_set_up(&bed.config())
         .run(&["check"])

@@ -28,7 +28,7 @@ mod long {
     #[tokio::test]
     async fn the_stream_continues_after_pg_upgrade_and_stops_after_a_restore() {
         let programs = Client::find_version("pg_upgrade", 18).await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.set_up(&bed.config()).await;
         bed.subscriber().await.run(RELEASED_ANCHOR).await;

@@ -180,7 +180,7 @@ mod long {
     #[tokio::test]
     async fn a_dump_with_the_capture_of_0_2_0_restores_as_the_manual_says() {
         let programs = Client::find("pg_dump").await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         set_up_as_0_2_0(&bed).await;
         let view = "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t";
         bed.publisher().await.run(view).await;
@@ -205,7 +205,7 @@ mod long {
     #[tokio::test]
     async fn a_restored_capture_is_idle_until_resync_or_setup_gives_it_a_key() {
         let programs = Client::find("pg_dump").await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         let role = &bed.name;
         bed.both(TABLE).await;
         let mut config = replicating(&bed);

@@ -75,7 +75,7 @@ mod long {
     #[tokio::test]
     async fn the_script_of_a_second_stream_raises_no_alarm_in_the_first() {
         let programs = walbraid_tests::clients::Client::find("pg_dump").await;
-        let bed = crate::backups::bed_for(&programs).await;
+        let bed = crate::backups::bed_for(&programs).await.bare();
         let publisher = bed.publisher().await;
         let owner = format!("{}_app", bed.name);
         bed.both(&format!("CREATE ROLE {owner}")).await;
@@ -157,7 +157,9 @@ mod long {
     #[tokio::test]
     async fn the_capture_is_invisible_to_the_other_commands() {
         let pg_dump = walbraid_tests::clients::Client::find("pg_dump").await;
-        let bed = crate::schema_diff::create_schema::long::bed(&pg_dump).await;
+        let bed = crate::schema_diff::create_schema::long::bed(&pg_dump)
+            .await
+            .bare();
         let schema = format!(
             "{TABLE}; INSERT INTO t (name) VALUES ('a'); CREATE AGGREGATE total (int)
              (sfunc = int4pl, stype = int)"

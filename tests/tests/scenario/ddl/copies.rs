@@ -31,7 +31,7 @@ mod long {
     /// A stream after `setup --create-schema`, whose processes have not started.
     async fn set_up_with_schema() -> (Bed, Pipeline) {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         bed.publisher().await.run(SCHEMA).await;
         let pipeline = bed.not_set_up(&replicating(&bed));
         create(&pg_dump, &pipeline).await.expect(0);

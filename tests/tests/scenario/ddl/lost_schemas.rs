@@ -59,7 +59,7 @@ mod long {
     #[tokio::test]
     async fn a_schema_arrives_after_a_reset_a_restore_and_a_swap() {
         let programs = Client::find("pg_dump").await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         let mut pipeline = bed
             .pipeline_with(&publish_schemas(&bed, "full").await)
             .await;

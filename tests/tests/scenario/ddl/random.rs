@@ -115,13 +115,13 @@ pub(crate) mod long {
 
     #[tokio::test]
     async fn random_ddl_on_one_lane() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         check(&bed, &replicating(&bed), 1).await;
     }
 
     #[tokio::test]
     async fn random_ddl_on_lanes_in_dependency_order() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         check(&bed, &with_lanes(replicating(&bed), "dependency"), 2).await;
     }
 

@@ -25,7 +25,7 @@ mod long {
 
     #[tokio::test]
     async fn the_last_heartbeat_is_committed_although_nothing_follows_it() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher.run(TABLE).await;
         let mut pipeline = bed.set_up(&alone(&bed)).await;
@@ -114,7 +114,7 @@ mod long {
         let seed = std::env::var("WALBRAID_SEED").map_or(29, |seed| seed.parse().unwrap());
         eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher
             .run(&format!(

@@ -108,8 +108,7 @@ async fn migrate_and_delete(bed: &Bed) {
     publisher.run(&deletes.join(";")).await;
 }
 
-async fn check_keys_across_migrations(format: &str) {
-    let bed = Bed::new().await.bare();
+async fn check_keys_across_migrations(bed: Bed, format: &str) {
     let publisher = bed.publisher().await;
     create_keyed_tables(&bed).await;
     let mut pipeline = bed.set_up(&configure(&bed, format)).await;
@@ -144,7 +143,7 @@ async fn check_keys_across_migrations(format: &str) {
 
 #[tokio::test]
 async fn avro_keys_keep_their_bytes_across_migrations_a_restart_and_a_new_copy() {
-    check_keys_across_migrations("avro").await;
+    check_keys_across_migrations(Bed::new().await, "avro").await;
 }
 
 mod long {
@@ -152,7 +151,7 @@ mod long {
 
     #[tokio::test]
     async fn json_keys_keep_their_bytes_across_migrations_a_restart_and_a_new_copy() {
-        check_keys_across_migrations("json").await;
+        check_keys_across_migrations(Bed::new().await.bare(), "json").await;
     }
 
     #[tokio::test]

@@ -77,7 +77,7 @@ async fn assert_exported_once(bed: &Bed, pipeline: &Pipeline, count: u64) {
 
 #[tokio::test]
 async fn a_late_commit_does_not_end_the_next_transaction() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.publisher()
         .await
         .run(&format!("{TABLE}; {OUTBOX}"))

@@ -126,7 +126,7 @@ mod long {
 
     #[tokio::test]
     async fn whole_rows_work_on_14() {
-        check_script_and_capture(&Bed::on(Stack::own(14, 14).await).await.bare(), &[]).await;
+        check_script_and_capture(&Bed::on(Stack::own(14, 14).await).await, &[]).await;
     }
 
     #[tokio::test]

@@ -98,7 +98,7 @@ impl<'a> PlainShell<'a> {
 #[tokio::test]
 async fn three_variables_and_two_commands_make_a_replica_that_follows_an_upgrade() {
     let programs = Client::find("pg_dump").await;
-    let bed = bed_for(&programs).await;
+    let bed = bed_for(&programs).await.bare();
     let shell = PlainShell::open(&bed, &programs).await;
     shell.run("walbraid check").await.expect(0);
     let report = shell.run("walbraid setup").await.expect(0).stdout;

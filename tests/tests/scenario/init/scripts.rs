@@ -173,7 +173,7 @@ mod long {
     #[tokio::test]
     async fn the_scripts_keep_to_the_rules_of_providers() {
         let programs = Client::find("psql").await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         let (publisher, role) = (bed.publisher().await, &bed.name);
         bed.both(
             "CREATE ROLE rds_iam; CREATE ROLE rds_replication; CREATE ROLE neon_superuser;

@@ -174,7 +174,7 @@ mod long {
     #[tokio::test]
     async fn a_stream_is_built_by_hand_beside_the_application() {
         let programs = Client::find("pg_dump").await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         let runner = RecipeRunner::new(programs, RECIPES);
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         bed.both("CREATE USER shop_owner PASSWORD 'secret'").await;

@@ -27,7 +27,7 @@ pub(crate) mod long {
 
     /// A place on servers that the available pg_dump can dump.
     pub(crate) async fn bed(pg_dump: &Client) -> Bed {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         let fits = format!(
             "SELECT current_setting('server_version_num')::int / 10000 <= {}",
             pg_dump.major
@@ -35,9 +35,7 @@ pub(crate) mod long {
         let fits = bed.publisher().await.holds(&fits).await;
         match fits {
             true => bed,
-            false => Bed::on(Stack::own(pg_dump.major, pg_dump.major).await)
-                .await
-                .bare(),
+            false => Bed::on(Stack::own(pg_dump.major, pg_dump.major).await).await,
         }
     }
 
@@ -64,7 +62,7 @@ pub(crate) mod long {
     async fn missing_objects_are_created_and_indexes_follow_the_load() {
         let pg_dump = Client::find("pg_dump").await;
         for via_root in [true, false] {
-            let bed = bed(&pg_dump).await;
+            let bed = bed(&pg_dump).await.bare();
             let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
             publisher.run(SHOP).await;
             publisher
@@ -122,7 +120,7 @@ pub(crate) mod long {
     #[tokio::test]
     async fn an_ordinary_role_can_repeat_a_run_that_failed_halfway() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher.run(SHOP).await;
         for number in 0..60 {
@@ -192,7 +190,8 @@ pub(crate) mod long {
             (SELECT conname FROM pg_constraint WHERE contypid = 'small'::regtype),
             (SELECT reloftype::regtype FROM pg_class WHERE relname = 'typed'),
             (SELECT indexrelid::regclass FROM pg_index WHERE indisclustered),
-            (SELECT attoptions FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum = 3),
+            (SELECT array_agg(o) FROM pg_attribute, unnest(attoptions) o
+             WHERE attrelid = 't'::regclass AND attnum = 3 AND o !~ '^pg_attver='),
             (SELECT attstattarget FROM pg_attribute WHERE attrelid = 'lowered'::regclass),
             (SELECT amname FROM pg_class JOIN pg_am m ON m.oid = relam WHERE relname = 'stored'),
             (SELECT string_agg(attname, '' ORDER BY attnum) FROM pg_attribute
@@ -213,7 +212,7 @@ pub(crate) mod long {
     #[tokio::test]
     async fn a_failed_run_names_the_functions_that_it_has_made_invokers() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         bed.publisher()
             .await
             .run(
@@ -234,7 +233,7 @@ pub(crate) mod long {
     #[tokio::test]
     async fn no_role_gains_a_privilege() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let role = &bed.name;
         publisher
@@ -309,7 +308,7 @@ pub(crate) mod long {
     #[tokio::test]
     async fn indexes_that_are_attached_at_the_same_time_become_valid() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher
             .run(

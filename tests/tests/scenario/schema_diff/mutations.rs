@@ -16,7 +16,7 @@ use crate::schema_diff::create_schema::long::bed;
 
 const MUTATIONS: &str = include_str!("mutations.sql");
 
-const DUMP: &str = r#"pg_dump --schema-only --no-publications -N 'walbraid*' "$URL""#;
+const DUMP_OPTIONS: &str = "--schema-only --no-publications -N 'walbraid*'";
 
 /// One change of one fixture.
 struct SchemaMutation {
@@ -109,9 +109,8 @@ impl<'a> MutationRun<'a> {
 
     /// The entries of a dump.
     async fn dump(&self, url: &str) -> BTreeSet<String> {
-        let outcome = self.pg_dump.shell(DUMP, &[("URL", url)]).await;
+        let text = self.pg_dump.dump_with_headings(url, DUMP_OPTIONS).await;
         let (mut entries, mut method) = (Vec::<String>::new(), "");
-        let text = outcome.expect(0).stdout;
         for line in text.lines() {
             if line.starts_with("SET default_table_access_method") {
                 method = line;
@@ -247,7 +246,7 @@ mod long {
     #[tokio::test]
     async fn each_change_of_the_publisher_is_found_and_made() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         let run = MutationRun::prepare(&bed, &pg_dump).await;
         run.check_commands(true).await;
     }
@@ -255,7 +254,7 @@ mod long {
     #[tokio::test]
     async fn each_change_of_the_subscriber_is_found_and_undone() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         let run = MutationRun::prepare(&bed, &pg_dump).await;
         run.check_commands(false).await;
     }
@@ -271,7 +270,7 @@ mod long {
     #[tokio::test]
     async fn each_change_is_replicated_or_reported() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
+        let bed = bed(&pg_dump).await.bare();
         let mut run = MutationRun::prepare(&bed, &pg_dump).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         pipeline.catch_up().await;

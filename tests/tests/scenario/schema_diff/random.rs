@@ -67,7 +67,8 @@ async fn check(bed: &Bed, rounds: u64) {
     let setting = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = setting("WALBRAID_SEED").unwrap_or(1);
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-    let pipeline = bed.not_set_up(&bed.config());
+    // With replicated DDL, the subscriber's own objects would be no difference.
+    let pipeline = bed.not_set_up(&bed.config().without(&["ddl.mode"]));
     let mut failures = Vec::new();
     for seed in first..first + setting("WALBRAID_SCHEMA_ROUNDS").unwrap_or(rounds) {
         let mut random = StdRng::seed_from_u64(seed);
@@ -102,7 +103,7 @@ async fn check(bed: &Bed, rounds: u64) {
 
 #[tokio::test]
 async fn random_schemas_become_equal() {
-    check(&Bed::new().await.bare(), 3).await;
+    check(&Bed::new().await, 3).await;
 }
 
 mod long {

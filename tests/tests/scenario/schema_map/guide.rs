@@ -69,7 +69,7 @@ mod long {
         let blocks = Vec::from_iter(blocks.map(|rest| rest.split_once("```").unwrap().0));
         let [prepare, start, check, remove] = <[_; 4]>::try_from(blocks).unwrap();
         // The scripts create and drop roles, so they get servers of their own.
-        let bed = bed_for(&Client::find("pg_dump").await).await;
+        let bed = bed_for(&Client::find("pg_dump").await).await.bare();
         let subscriber = SharedSubscriber::in_bed(bed, TABLES).await;
         let mut streams = Vec::new();
         for _ in SERVICES {

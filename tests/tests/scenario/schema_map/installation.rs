@@ -8,7 +8,7 @@ mod long {
 
     use crate::backups::bed_for;
     use crate::ddl::commands::assert_has;
-    use crate::schema_map::{create_bed_beside, quote};
+    use crate::schema_map::quote;
     use crate::teardown::leaving::InitializedStream;
 
     const ITEMS: &str = "CREATE TABLE items (id serial PRIMARY KEY); INSERT INTO items VALUES (-1)";
@@ -86,8 +86,8 @@ mod long {
     #[tokio::test]
     async fn each_stream_keeps_its_privileges_and_can_be_removed_alone() {
         let programs = Client::find("pg_dump").await;
-        let first = bed_for(&programs).await;
-        let mut second = create_bed_beside(&first).await;
+        let first = bed_for(&programs).await.bare();
+        let mut second = first.open_beside().await;
         second.subscriber_url.clone_from(&first.subscriber_url);
         let subscriber = first.subscriber().await;
         subscriber.run(ITEMS).await;

@@ -36,7 +36,7 @@ async fn interrupt_setup(bed: &Bed, pipeline: &Pipeline, command: &[&str], sql: 
 /// A switch ends at a change of the same schema version.
 #[tokio::test]
 async fn only_a_membership_that_concerns_the_database_counts_as_a_migration() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let name_roles = |sql: &str| sql.replace('@', &format!("{}_", bed.name));
     let publisher = bed.publisher().await;
@@ -62,7 +62,7 @@ async fn only_a_membership_that_concerns_the_database_counts_as_a_migration() {
 
 #[tokio::test]
 async fn a_migration_during_setup_arrives() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.publisher().await.run(SCHEMA).await;
     let mut pipeline = bed.not_set_up(&replicating(&bed));
     let sql =
@@ -86,7 +86,7 @@ const PAUSE_AUDIT: &str = "
 
 #[tokio::test]
 async fn a_table_that_is_dropped_during_the_audit_of_setup_causes_no_marks() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let publisher = bed.publisher().await;
     publisher.run(SCHEMA).await;
     publisher.run("INSERT INTO parent VALUES (1, 1, 1)").await;
@@ -120,7 +120,7 @@ async fn a_table_that_is_dropped_during_the_audit_of_setup_causes_no_marks() {
 
 /// Has the subscriber apply `script` before the first copy. Its last line must create `late`.
 async fn migrate_before_copy(schema: &str, script: &str) {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     bed.publisher().await.run(schema).await;
     let mut pipeline = bed.not_set_up(&replicating(&bed));
     pipeline.run(&["setup", "--create-schema"]).await.expect(0);
@@ -169,7 +169,7 @@ async fn a_foreign_key_that_is_renamed_and_rebuilt_before_the_copy_is_validated(
 
 #[tokio::test]
 async fn setup_of_a_migration_refuses_another_locale_and_names_later_obstacles() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let server = Session::open(&bed.stack.addresses.subscriber_url).await;
     let recreate = "DROP DATABASE @ (FORCE)\nCREATE DATABASE @ TEMPLATE template0 LOCALE 'C'";
     migrate(&server, &recreate.replace('@', &bed.name)).await;
@@ -214,7 +214,7 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_that_the_stream_cannot_carry_is_named_and_stalls_no_copy() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         bed.both(SCHEMA).await;
         let mut pipeline = bed.not_set_up(&replicating(&bed));
         let outcome = interrupt_setup(&bed, &pipeline, &["setup"], "DROP TABLE work").await;
@@ -231,7 +231,7 @@ mod long {
 
     #[tokio::test]
     async fn a_lone_comment_during_setup_arrives() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         bed.publisher().await.run(SCHEMA).await;
         let pipeline = bed.not_set_up(&replicating(&bed));
         let sql = "COMMENT ON TABLE work IS 'scratch'";
@@ -242,7 +242,7 @@ mod long {
 
     #[tokio::test]
     async fn setup_names_a_producer_that_would_count_as_a_synchronous_standby() {
-        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
+        let bed = Bed::on(Stack::own(18, 18).await).await;
         let script = "ALTER SYSTEM SET synchronous_commit = local
             ALTER SYSTEM SET synchronous_standby_names = '*'
             SELECT pg_reload_conf()";
@@ -308,7 +308,9 @@ mod long {
     #[tokio::test]
     async fn a_repeated_setup_completes_its_own_objects_and_alters_no_others() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = crate::schema_diff::create_schema::long::bed(&pg_dump).await;
+        let bed = crate::schema_diff::create_schema::long::bed(&pg_dump)
+            .await
+            .bare();
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let name_owner = |sql: &str| sql.replace('@', &bed.name);
         bed.both(&name_owner("CREATE ROLE @; CREATE SEQUENCE present"))

@@ -166,7 +166,7 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
 
 #[tokio::test]
 async fn random_histories_are_the_same_through_sql_and_through_the_walsender() {
-    compare_sources(Bed::new().await.bare(), 1, true, 2).await;
+    compare_sources(Bed::new().await, 1, true, 2).await;
 }
 
 mod long {
@@ -263,7 +263,7 @@ mod long {
 
     #[tokio::test]
     async fn a_backlog_that_begins_with_unpublished_wal_is_read_through_sql() {
-        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
+        let bed = Bed::on(Stack::own(18, 18).await).await;
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut config = bed.config();

@@ -111,8 +111,7 @@ fn collect_prefixes(value: &Value, found: &mut Vec<String>) {
     }
 }
 
-async fn check_savepoints(lanes: u32) {
-    let bed = Bed::new().await.bare();
+async fn check_savepoints(bed: Bed, lanes: u32) {
     bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
     let small = format!(
         "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
@@ -152,12 +151,12 @@ async fn check_savepoints(lanes: u32) {
 mod long {
     #[tokio::test]
     async fn a_streamed_transaction_has_exactly_its_committed_messages() {
-        super::check_savepoints(1).await;
+        super::check_savepoints(super::Bed::new().await, 1).await;
     }
 
     #[tokio::test]
     async fn lanes_have_exactly_the_committed_messages_of_a_streamed_transaction() {
-        super::check_savepoints(3).await;
+        super::check_savepoints(super::Bed::new().await.bare(), 3).await;
     }
 
     #[tokio::test]

@@ -213,7 +213,7 @@ mod long {
     #[tokio::test]
     async fn init_grants_the_function_for_a_standby_and_its_undo_revokes_it() {
         let programs = Client::find_version("pg_dump", 18).await;
-        let bed = bed_for(&programs).await;
+        let bed = bed_for(&programs).await.bare();
         let (role, publisher) = (&bed.name, bed.publisher().await);
         publisher.run(&format!("CREATE ROLE {role} LOGIN")).await;
         // init connects to no server.

@@ -4,6 +4,7 @@ mod client;
 
 use serde_json::json;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::config::Config;
 use walbraid_tests::log::event;
 
 use self::client::Client;
@@ -47,6 +48,11 @@ const FROM_18: &str = "
     ALTER PUBLICATION b SET (publish_generated_columns = stored);
     ALTER PUBLICATION b ADD TABLE computed";
 
+/// The test requests the copies in place of a consumer.
+fn configure(bed: &Bed) -> Config {
+    bed.config().without(&["snapshot.mode"])
+}
+
 async fn copy_every_kind_of_table(bed: &Bed) {
     let publisher = bed.publisher().await;
     let version: u32 = publisher
@@ -88,7 +94,7 @@ async fn copy_every_kind_of_table(bed: &Bed) {
         ))
         .await;
     let mut pipeline = bed
-        .set_up(bed.config().text("publisher", "publication", "a,b"))
+        .set_up(configure(bed).text("publisher", "publication", "a,b"))
         .await;
     let client = Client::new(bed).await;
     let tables: Vec<&str> = expected.iter().map(|(table, _)| *table).collect();
@@ -120,7 +126,7 @@ async fn copy_every_kind_of_table(bed: &Bed) {
 
 #[tokio::test]
 async fn a_copy_has_exactly_the_published_rows_and_columns() {
-    copy_every_kind_of_table(&Bed::new().await.bare()).await;
+    copy_every_kind_of_table(&Bed::new().await).await;
 }
 
 mod long {
@@ -182,7 +188,7 @@ mod long {
                  ALTER PUBLICATION everything SET (publish_via_partition_root)",
             )
             .await;
-        let mut config = bed.config();
+        let mut config = configure(&bed);
         config
             .set("snapshot", "workers", 1)
             .set("snapshot", "max_bytes_per_second", 10_000);
@@ -227,7 +233,7 @@ mod long {
         client.send("request", &["tiny"]).await;
         client.copies(&["tiny"]).await;
         pipeline.producer.take().unwrap().kill().await;
-        let mut unlimited = Process::start(&bed.write(&bed.config(), "unlimited"), &["produce"]);
+        let mut unlimited = Process::start(&bed.write(&configure(&bed), "unlimited"), &["produce"]);
         unlimited.expect(&[SLOT_IN_USE]);
         assert_eq!(
             attempts_and_rows(&["slow", "tiny"]).await,
@@ -242,10 +248,7 @@ mod long {
         let publisher = bed.publisher().await;
         publisher.run(&(padded("large", 200_000) + SLOW)).await;
         let mut pipeline = bed
-            .set_up(
-                bed.config()
-                    .set("snapshot", "max_bytes_per_second", 400_000),
-            )
+            .set_up(configure(&bed).set("snapshot", "max_bytes_per_second", 400_000))
             .await;
         pipeline.start_producer();
         pipeline
@@ -280,7 +283,8 @@ mod long {
 
     #[tokio::test]
     async fn a_missing_privilege_is_reported_and_its_hint_fixes_it() {
-        let bed = Bed::new().await.bare();
+        // The role may not install the capture.
+        let bed = Bed::new().await.without(&["ddl.mode"]);
         let (publisher, role) = (bed.publisher().await, &bed.name);
         publisher
             .run(&format!(
@@ -293,7 +297,7 @@ mod long {
         let address = bed.publisher_url.split_once('@').unwrap().1;
         let url = format!("postgres://{role}:secret@{address}");
         let mut pipeline = bed
-            .set_up(bed.config().text("publisher", "url", &url))
+            .set_up(configure(&bed).text("publisher", "url", &url))
             .await;
         let (client, tables) = (Client::new(&bed).await, ["denied", "policed", "by_column"]);
         client.send("request", &tables).await;

@@ -45,7 +45,7 @@ async fn assert_marked(bed: &Bed, pipeline: &mut Pipeline, expected: &str) {
 
 #[tokio::test]
 async fn only_the_tables_that_changed_unseen_are_marked() {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     create_tables(
         &bed,
         "rewritten hidden indexed retyped swapped readded unpruned",
@@ -157,7 +157,7 @@ mod long {
 
     #[tokio::test]
     async fn a_concurrent_repack_causes_no_mark_and_hides_no_rewrite() {
-        let bed = Bed::on(Stack::own(19, 19).await).await.bare();
+        let bed = Bed::on(Stack::own(19, 19).await).await;
         let names = "repacked migrated vacuumed rewritten unlogged";
         create_tables(&bed, names).await;
         for name in names.split(' ') {
@@ -196,7 +196,7 @@ mod long {
 
     #[tokio::test]
     async fn a_command_that_waited_for_an_unseen_one_does_not_hide_it() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         create_tables(&bed, "t").await;
         let mut pipeline = set_up_stopped(&bed).await;
         let (unseen, captured) = (bed.publisher().await, bed.publisher().await);
@@ -214,7 +214,7 @@ mod long {
 
     #[tokio::test]
     async fn a_mark_survives_the_drops_and_renames_that_came_before_it() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         create_tables(&bed, "blue green").await;
         let mut pipeline = set_up_stopped(&bed).await;
         let script = "INSERT INTO blue VALUES (2); ALTER TABLE blue RENAME TO old
@@ -252,7 +252,7 @@ mod long {
 
     #[tokio::test]
     async fn a_crash_does_not_hide_an_unseen_rewrite() {
-        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
+        let bed = Bed::on(Stack::own(18, 18).await).await;
         create_tables(&bed, "unseen migrated").await;
         let mut pipeline = set_up_stopped(&bed).await;
         let rewrite = "SET event_triggers = off; ALTER TABLE unseen ALTER a TYPE int USING a * 100";
@@ -267,7 +267,7 @@ mod long {
 
     #[tokio::test]
     async fn a_prepared_migration_that_outlives_a_crash_is_sent_once() {
-        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
+        let bed = Bed::on(Stack::own(18, 18).await).await;
         create_tables(&bed, "t blue green undone").await;
         let mut pipeline = set_up_stopped(&bed).await;
         let prepared = "BEGIN; ALTER TABLE t RENAME a TO former; ALTER TABLE t RENAME b TO a

@@ -139,7 +139,7 @@ async fn assert_lost_membership_is_explained(bed: &Bed, pipeline: &Pipeline) {
 #[tokio::test]
 async fn the_views_of_another_role_do_not_stop_a_migration() {
     let programs = Client::find("pg_dump").await;
-    let bed = bed_for(&programs).await;
+    let bed = bed_for(&programs).await.bare();
     let stream = set_up(&bed, &programs, APPLICATION).await;
     let mut pipeline = open_pipeline(&bed, &stream);
     pipeline.run(&["setup"]).await.expect(0);
@@ -212,7 +212,7 @@ async fn run_briefly(pipeline: &Pipeline, command: &str) -> String {
 #[tokio::test]
 async fn a_successful_command_prints_at_most_30_lines() {
     let programs = Client::find("pg_dump").await;
-    let bed = bed_for(&programs).await;
+    let bed = bed_for(&programs).await.bare();
     let for_each =
         |sql: &str| String::from_iter((0..100).map(|n| sql.replace('#', &format!("{n}"))));
     let tables = for_each(

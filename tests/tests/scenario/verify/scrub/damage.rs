@@ -121,8 +121,7 @@ async fn await_marks_under_lag(subscriber: &Session, count: usize) {
     .await;
 }
 
-async fn play_seeds(is_lagging: bool) {
-    let bed = Bed::new().await.bare();
+async fn play_seeds(bed: Bed, is_lagging: bool) {
     let publisher = bed.publisher().await;
     let subscriber = bed.subscriber().await;
     for (table, key_type, rest, rows) in TABLES {
@@ -184,12 +183,12 @@ async fn play_seeds(is_lagging: bool) {
 
 #[tokio::test]
 async fn the_next_pass_names_the_damaged_tables_and_no_other() {
-    play_seeds(false).await;
+    play_seeds(Bed::new().await, false).await;
 }
 
 mod long {
     #[tokio::test]
     async fn steady_lag_hides_no_damage() {
-        super::play_seeds(true).await;
+        super::play_seeds(super::Bed::new().await.bare(), true).await;
     }
 }

@@ -20,9 +20,7 @@ CREATE TABLE by_document (a jsonb PRIMARY KEY, v int);
 CREATE TABLE undamaged (id int PRIMARY KEY)";
 
 async fn compare_versions(publisher_version: u32, subscriber_version: u32) {
-    let bed = Bed::on(Stack::own(publisher_version, subscriber_version).await)
-        .await
-        .bare();
+    let bed = Bed::on(Stack::own(publisher_version, subscriber_version).await).await;
     let admin = Session::open(&bed.stack.addresses.publisher_url).await;
     let name = &bed.name;
     admin.run(&format!("DROP DATABASE {name}")).await;
@@ -36,6 +34,7 @@ async fn compare_versions(publisher_version: u32, subscriber_version: u32) {
     subscriber.run(convert).await;
     let mut config = bed.config();
     config.set("consumer", "scrub_percent", 60);
+    config.text("ddl", "accepted_drift", "column public.keyed.converted");
     let mut pipeline = bed.pipeline_with(&config).await;
     publisher
         .run(&format!(
