@@ -59,13 +59,19 @@ impl Client {
         }
     }
 
-    /// The dump of a database, without what differs between two dumps of equal ones. A pg_dump
-    /// that is older than its server prints the server's version number of each column.
+    /// The dump of a database, without the lines that differ between two dumps of it.
     pub async fn dump(&self, url: &str, options: &str) -> String {
-        let script = format!(
-            r#"pg_dump {options} "$URL" | sed -E 's/, pg_attver=[0-9]+|pg_attver=[0-9]+, //' |
-               grep -vE '^(\\(un)?restrict|--|$)|SET \(pg_attver='"#
-        );
+        let text = self.dump_with_headings(url, options).await;
+        let noise = ["\\restrict", "\\unrestrict", "--", "\n"];
+        let lines = text.split_inclusive('\n');
+        String::from_iter(lines.filter(|line| !noise.iter().any(|one| line.starts_with(one))))
+    }
+
+    /// A pg_dump that is older than its server also prints each column's version number, which
+    /// differs between equal databases. This leaves those out.
+    pub async fn dump_with_headings(&self, url: &str, options: &str) -> String {
+        let filter = r"s/, pg_attver=[0-9]+|pg_attver=[0-9]+, //; /SET \(pg_attver=/d";
+        let script = format!(r#"pg_dump {options} "$URL" | sed -E '{filter}'"#);
         self.shell(&script, &[("URL", url)]).await.expect(0).stdout
     }
 }

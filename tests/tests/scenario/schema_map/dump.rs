@@ -28,11 +28,11 @@ pub(super) async fn copy_database(from_url: &str, to_url: &str, options: &str) {
 
 impl DatabaseDump {
     pub(super) async fn read(url: &str, options: &str) -> Self {
-        let script = format!(r#"pg_dump {SCOPE} {options} "$URL""#);
+        let options = format!("{SCOPE} {options}");
         let client = Client::find("pg_dump").await;
-        let outcome = client.shell(&script, &[("URL", url)]).await.expect(0);
+        let text = client.dump_with_headings(url, &options).await;
         let (mut dump, mut key) = (Self::default(), None);
-        for line in outcome.stdout.lines() {
+        for line in text.lines() {
             let is_noise = ["--", "SET default_table", "\\unrestrict"]
                 .iter()
                 .any(|start| line.starts_with(start));
