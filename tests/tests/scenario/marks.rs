@@ -14,7 +14,7 @@ use walbraid_tests::log::event;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
-use self::cases::{CASES, Case};
+use self::cases::{Case, list_cases};
 
 /// The stored marks, each as `schema.table:cause`.
 async fn marks(pipeline: &Pipeline) -> BTreeSet<String> {
@@ -55,7 +55,7 @@ async fn run_cases(is_running: bool) -> [BTreeSet<String>; 2] {
     let bed = Bed::new().await.bare();
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     publisher.run(cases::PUBLICATIONS).await;
-    for Case { name, before, .. } in CASES {
+    for Case { name, before, .. } in list_cases() {
         let tables = format!(
             "CREATE SCHEMA {name}; SET search_path = {name}; {}",
             cases::TABLES
@@ -77,10 +77,10 @@ async fn run_cases(is_running: bool) -> [BTreeSet<String>; 2] {
     let mut expected = BTreeSet::new();
     for Case {
         name, steps, marks, ..
-    } in CASES
+    } in list_cases()
     {
         publisher.run(&format!("SET search_path = {name}")).await;
-        for step in *steps {
+        for step in steps {
             publisher.run(&step.replace('@', name)).await;
         }
         expected.extend(
