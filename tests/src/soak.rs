@@ -1,6 +1,7 @@
 //! The size of the tests that repeat their work: a smaller one by default, and the whole one under
 //! `bin/test soak`. That command runs every test file that calls this module.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 fn read_seconds() -> Option<u64> {
@@ -25,8 +26,14 @@ pub fn versions<T: Copy>(usual: &[T], in_soak: &[T]) -> Vec<T> {
 }
 
 /// The seed in `WALBRAID_SEED`. Without it, one seed, or so many in the soak.
-pub fn seeds(in_soak: u64) -> std::ops::RangeInclusive<u64> {
-    let chosen = std::env::var("WALBRAID_SEED").ok();
-    let chosen = chosen.map(|text| text.parse().expect("WALBRAID_SEED is a number"));
-    chosen.map_or(1..=count(1, in_soak), |seed| seed..=seed)
+pub fn seeds(in_soak: u64) -> RangeInclusive<u64> {
+    chosen_seeds().unwrap_or(1..=count(1, in_soak))
+}
+
+/// The seed in `WALBRAID_SEED`, or its range, such as `1-20`.
+pub fn chosen_seeds() -> Option<RangeInclusive<u64>> {
+    let text = std::env::var("WALBRAID_SEED").ok()?;
+    let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+    let parse = |number: &str| number.parse().expect("WALBRAID_SEED has numbers");
+    Some(parse(first)..=parse(last))
 }

@@ -39,7 +39,9 @@ NAMES = {
                         "tutorials/endings tutorials/extensions tutorials/remedies "
                         "tutorials/reversal tutorials/switch",
     "ddl": "init/keyless recipes/archive setup/migrations table_sync/own_rows.rs upgrade:capture "
-           "upgrade:ddl_and_export table_sync/own_rows/histories table_sync/own_rows/migrations",
+           "upgrade:ddl_and_export table_sync/own_rows/migrations",
+    "cutover ddl exclusion exclusions export inventory marks promote setup table_sync teardown":
+        "history",
     "export": "upgrade:stored_export",
     "init": "clone/inheritance teardown/leaving tutorials.rs tutorials/extensions "
             "tutorials/remedies upgrade:migration",

@@ -1,7 +1,6 @@
 //! What the user hides never reaches Kafka. Every hidden value has the text `secret`.
 
-mod random;
-mod stock_reader;
+pub(crate) mod stock_reader;
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
@@ -198,6 +197,30 @@ mod long {
             refusal.stderr
         );
         assert!(!bed.topic.exists().await);
+    }
+
+    #[tokio::test]
+    async fn the_producer_masks_values_for_an_export_that_is_the_only_reader() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let people = "CREATE TABLE people (email text PRIMARY KEY, name text, pin int);
+            INSERT INTO people VALUES ('secret', 'a secret', 1)";
+        publisher.run(people).await;
+        let mut config = alone(&bed);
+        config
+            .text("export", "hash_columns", "*.people.email,*.people.pin")
+            .text("export", "hash_salt", "salt")
+            .text("export", "truncate_columns", "public.people.name=3");
+        let pipeline = bed.set_up(&config).await;
+        let process = Process::start(&pipeline.config, &["run"]);
+        pipeline.catch_up().await;
+        publisher.run("UPDATE people SET name = 'b secret'").await;
+        pipeline.catch_up().await;
+        let masked = "SELECT concat_ws(' ', 'u', encode(sha256('saltsecret'), 'hex'), 'b s',
+            encode(sha256('salt1'), 'hex'))";
+        let events = crate::export::events(&bed, "people").await;
+        assert_eq!(events.last(), Some(&publisher.value(masked).await));
+        process.terminate().await;
     }
 
     #[tokio::test]

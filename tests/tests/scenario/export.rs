@@ -23,7 +23,6 @@ mod repair;
 mod right_by_default;
 mod routes_and_masks;
 mod services;
-mod whole;
 mod whole_rows;
 mod without_registry;
 

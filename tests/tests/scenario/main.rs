@@ -20,6 +20,7 @@ mod debezium;
 mod demo;
 mod exclusions;
 mod export;
+mod history;
 mod init;
 mod lanes;
 mod log;

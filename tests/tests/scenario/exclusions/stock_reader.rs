@@ -14,52 +14,59 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::wait::PATIENCE;
 
 /// The keys, values and headers of each topic.
-type TopicBytes = BTreeMap<String, Vec<u8>>;
+pub(crate) type TopicBytes = BTreeMap<String, Vec<u8>>;
 
-/// Keeps reading the snapshot topic, whose records are deleted soon after a copy.
-pub(super) struct StockReader {
+/// Follows the topics live, because a copy's records are deleted soon after it. The topics that are
+/// created meanwhile are read at the end.
+pub(crate) struct StockReader {
     is_done: Arc<AtomicBool>,
     task: JoinHandle<TopicBytes>,
 }
 
 impl StockReader {
-    pub(super) fn start(bed: &Bed) -> Self {
+    pub(crate) fn start(bed: &Bed) -> Self {
         let is_done = Arc::new(AtomicBool::new(false));
         let (kafka, name, flag) = (bed.topic.kafka.clone(), bed.name.clone(), is_done.clone());
-        let snapshot = format!("{}.snapshot", bed.topic.name);
         let task = tokio::task::spawn_blocking(move || {
             let mut found = TopicBytes::new();
             let is_watching = || !flag.load(Ordering::Relaxed) && Arc::strong_count(&flag) > 1;
-            read_topics(&kafka, &snapshot, &mut found, is_watching);
+            read_topics(&kafka, &name, &mut found, is_watching);
             read_topics(&kafka, &name, &mut found, || false);
             found
         });
         Self { is_done, task }
     }
 
-    /// Fails if a topic has the text `secret`, or if the reader has missed the copies or the
-    /// changes, which must have the text `plain`.
-    pub(super) async fn assert_no_secret(self, bed: &Bed) {
+    pub(crate) async fn finish(self) -> TopicBytes {
         self.is_done.store(true, Ordering::Relaxed);
-        let topics = self.task.await.unwrap();
-        for (topic, bytes) in &topics {
-            let text = String::from_utf8_lossy(bytes).to_lowercase();
-            let leak = text.split_once("secret").map(|(before, after)| {
-                let start = before.floor_char_boundary(before.len().saturating_sub(200));
-                [&before[start..], &after[..after.floor_char_boundary(40)]]
-            });
-            assert_eq!(leak, None, "in topic {topic}");
-        }
-        for topic in [
-            bed.topic.name.clone(),
-            format!("{}.snapshot", bed.topic.name),
-        ] {
-            assert!(
-                String::from_utf8_lossy(&topics[&topic]).contains("plain"),
-                "{topic}"
-            );
-        }
+        self.task.await.unwrap()
     }
+
+    /// Fails if a topic has the text `secret`, or if the reader has missed the rows.
+    pub(super) async fn assert_no_secret(self, bed: &Bed) {
+        let topics = self.finish().await;
+        for (topic, bytes) in &topics {
+            assert_eq!(find_marker(bytes, "secret"), None, "in topic {topic}");
+        }
+        assert_has_rows(&topics, bed);
+    }
+}
+
+/// Fails unless the copies and the changes that were read have the text `plain`.
+pub(crate) fn assert_has_rows(topics: &TopicBytes, bed: &Bed) {
+    for suffix in ["", ".snapshot"] {
+        let topic = format!("{}{suffix}", bed.topic.name);
+        assert!(find_marker(&topics[&topic], "plain").is_some(), "{topic}");
+    }
+}
+
+/// The text around the first occurrence of the marker, in any case.
+pub(crate) fn find_marker(bytes: &[u8], marker: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(bytes).to_lowercase();
+    let (before, after) = text.split_once(marker)?;
+    let before = &before[before.floor_char_boundary(before.len().saturating_sub(200))..];
+    let after = &after[..after.floor_char_boundary(40)];
+    Some(format!("{before}{marker}{after}"))
 }
 
 /// Reads to the end of each topic, and then for as long as `is_watching` holds.

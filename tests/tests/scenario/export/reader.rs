@@ -61,8 +61,17 @@ impl FoldingReader {
 
     /// Takes the steps for each repair that a person must finish, and returns those tables.
     pub(crate) async fn follow_rewinds(&mut self, pipeline: &Pipeline) -> Vec<String> {
+        let rewound = self.rewind(&super::status(pipeline).await);
+        for table in &rewound {
+            let clear = ["export", "--clear-mark", table];
+            pipeline.run(&clear).await.expect(0);
+        }
+        rewound
+    }
+
+    /// Starts again at the offsets that the export's status names, and returns those tables.
+    pub(crate) fn rewind(&mut self, status: &Value) -> Vec<String> {
         let mut rewound = Vec::new();
-        let status = super::status(pipeline).await;
         for entry in status["tables"].as_array().unwrap() {
             let Some(offsets) = entry["rewind"]["offsets"].as_array() else {
                 continue;
@@ -72,10 +81,6 @@ impl FoldingReader {
             let offsets = offsets.iter().map(|offset| offset.as_i64().unwrap());
             self.events
                 .seek(entry["rewind"]["topic"].as_str().unwrap(), offsets);
-            pipeline
-                .run(&["export", "--clear-mark", table])
-                .await
-                .expect(0);
             rewound.push(table.to_owned());
         }
         rewound
@@ -87,9 +92,20 @@ impl FoldingReader {
         publisher: &Session,
         table: &str,
     ) -> Option<String> {
+        self.compare_columns(publisher, table, |_| true).await
+    }
+
+    /// The same for the columns whose names `is_compared` accepts.
+    pub(crate) async fn compare_columns(
+        &mut self,
+        publisher: &Session,
+        table: &str,
+        is_compared: impl Fn(&str) -> bool,
+    ) -> Option<String> {
         let table = qualify(table);
         let (mut columns, mut projections) = (Vec::new(), Vec::new());
-        for [name, quoted, kind] in list_columns(publisher, &table).await {
+        let all = list_columns(publisher, &table).await.into_iter();
+        for [name, quoted, kind] in all.filter(|[name, ..]| is_compared(name)) {
             projections.push(project_column(&quoted, &kind));
             columns.push(name);
         }

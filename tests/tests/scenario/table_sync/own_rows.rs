@@ -1,10 +1,8 @@
 //! Rows that only the subscriber has survive whatever walbraid does without a confirmation.
 
 mod commands;
-mod histories;
 mod migrations;
 mod partition_files;
-mod random;
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
