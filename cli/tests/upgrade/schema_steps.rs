@@ -33,8 +33,8 @@ fn released_schema_steps_never_change_in_place() {
                 format!("{version} {} {:016x}", step.len(), checksum(step)),
                 pinned,
                 "the SQL of version {version} of the walbraid schema is released and must not \
-                 change, not even in a comment. Restore it, and make the change in version 10, with \
-                 a migration from version 9."
+                 change, not even in a comment. Restore it, and make the change in version 10, \
+                 with a migration from version 9."
             );
         }
     }

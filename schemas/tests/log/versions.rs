@@ -31,7 +31,10 @@ pub(crate) fn golden(version: Version) -> Vec<(Bytes, String)> {
 fn every_version_is_decoded_without_being_named() {
     for &version in Version::ALL {
         for (datum, meaning) in golden(version) {
-            assert_eq!(format!("{:?}", version.decode(&datum).unwrap()), meaning);
+            // The files list the fields of a notice's reason among its own.
+            let text = format!("{:?}", version.decode(&datum).unwrap());
+            let text = text.replace("reason: Reason { ", "");
+            assert_eq!(text.replace(" }, remedy", ", remedy"), meaning);
             assert_eq!(envelope::decode(&datum), version.decode(&datum));
         }
     }

@@ -142,7 +142,8 @@ const CODE_OF_ANALYST: &str = r#"
         IF saved IS NOT NULL THEN
             EXECUTE format('DROP TABLE %1$s; CREATE VIEW %1$s AS SELECT reports.count_escape()',
                            saved);
-            CREATE DOMAIN pg_temp.text AS pg_catalog.text CHECK (reports.count_escape());
+            BEGIN CREATE DOMAIN pg_temp.text AS pg_catalog.text CHECK (reports.count_escape());
+            EXCEPTION WHEN insufficient_privilege THEN END; -- Recent minor releases refuse it.
         END IF;
         RETURN 1; END $$;
     CREATE MATERIALIZED VIEW reports.cached AS SELECT total, reports.replace_rows() FROM orders;

@@ -120,7 +120,7 @@ impl HistoryPlayer {
     async fn open() -> Self {
         let pg_dump = Client::find("pg_dump").await;
         let bed = crate::schema_diff::create_schema::long::bed(&pg_dump).await;
-        let twin_bed = Bed::on(bed.stack.between(&bed.stack, &bed.stack)).await;
+        let twin_bed = bed.open_beside().await;
         let unpublish = format!("DROP PUBLICATION {PUBLICATION}");
         for one in [&bed, &twin_bed] {
             one.publisher().await.run(&unpublish).await;
