@@ -4,7 +4,7 @@ use std::fmt;
 
 use walbraid_subscriber::store::lanes::status::LaneStatus;
 
-/// What a lane or the export is doing.
+/// The state of a lane or of the export.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum StageState {
     Running,

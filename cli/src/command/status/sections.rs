@@ -19,7 +19,7 @@ const STAGE_LAG_MIN: Duration = Duration::from_secs(5);
 pub(super) enum StatusSection<'a> {
     Servers(StreamServers),
     Fact(StatusFact),
-    /// What the lanes and their schema changes are doing.
+    /// The current activity of the lanes and their schema changes.
     Lanes,
     Copies(Option<&'a SubscriberStatus>),
     Marks(Option<&'a SubscriberStatus>),

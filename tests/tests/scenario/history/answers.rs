@@ -1,4 +1,4 @@
-//! What a database answers: the rows of its tables and views, and its dump. Both are normalized,
+//! Reads the rows of a database's tables and views, and its dump. Both are normalized,
 //! so that two servers can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -62,7 +62,7 @@ impl HistoryJudge {
     }
 }
 
-/// What the script has told the judges, and what they have seen since the last check.
+/// The script's directives for the judges, and their observations since the last check.
 #[derive(Default)]
 pub(super) struct JudgeNotes {
     /// Whether there has been a check. Until then, every statement must succeed.
