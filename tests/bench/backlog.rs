@@ -77,6 +77,5 @@ pub(crate) async fn watch(bed: &Bed, (first, last): (u64, u64), processes: &[(&s
 /// What the first lane of a stream explains.
 pub(crate) async fn explained(config: &Path) -> Value {
     let explain = command(config, &["explain", "--json"]).await.expect(0);
-    let explain: Value = serde_json::from_str(&explain.stdout).unwrap();
-    explain["lanes"][0].clone()
+    explain.json()["lanes"][0].clone()
 }

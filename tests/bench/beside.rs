@@ -152,9 +152,8 @@ async fn measure_ours(
     pipeline.catch_up().await;
     let name = format!("walbraid, streaming = {streaming}");
     measure(bed, &name, load, written, tails).await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.finish().await;
+    pipeline.succeed(&["teardown", "--yes"]).await;
 }
 
 /// Takes both figures of what carries the changes now, and leaves `bulk` empty on both sides.
@@ -190,7 +189,7 @@ async fn measure(
     let tail_ms = beside.quantile(0.99);
     tails.milliseconds.push(tail_ms);
     tails.over_quiet.push(tail_ms / quiet.quantile(0.99));
-    bed.publisher().await.run("TRUNCATE bulk").await;
+    bed.run_on_publisher("TRUNCATE bulk").await;
     until("both are empty", LONGEST, async || {
         let is_empty = subscriber.holds("SELECT count(*) = 0 FROM bulk").await;
         is_empty.then_some(())

@@ -15,7 +15,6 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Server;
-use walbraid_tests::wait::until;
 
 use crate::machine::{Reading, between};
 use crate::native;
@@ -269,10 +268,7 @@ async fn watch(bed: &Bed, load: Load, processes: &[(&str, u32)]) -> f64 {
     }
     let seen = async |mark: u32| {
         let there = format!("SELECT count(*) > 0 FROM mark WHERE n = {mark}");
-        until(&format!("mark {mark} is seen"), LONGEST, async || {
-            subscriber.holds(&there).await.then_some(())
-        })
-        .await;
+        subscriber.await_true_within(&there, LONGEST).await;
     };
     seen(1).await;
     let (before, started) = (Reading::take(), Instant::now());

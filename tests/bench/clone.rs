@@ -43,7 +43,7 @@ async fn measure(method: CloneMethod, rows: u64) -> f64 {
     let mut config = bed.config();
     config.set("kafka", "partitions", 4);
     let mut pipeline = bed.not_set_up(&config);
-    pipeline.run(&["setup", "--for-clone"]).await.expect(0);
+    pipeline.succeed(&["setup", "--for-clone"]).await;
     pipeline.start_producer();
     update_accounts(&publisher, rows).await;
     let clone = cluster.make_clone(method).await.session().await;
@@ -55,7 +55,7 @@ async fn measure(method: CloneMethod, rows: u64) -> f64 {
     bed.until_confirmed(&end).await;
 
     let started = Instant::now();
-    pipeline.run(&["setup", "--from-clone"]).await.expect(0);
+    pipeline.succeed(&["setup", "--from-clone"]).await;
     let seconds = started.elapsed().as_secs_f64();
 
     pipeline.start_consumer();

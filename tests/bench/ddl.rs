@@ -8,7 +8,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Server;
-use walbraid_tests::wait::{moment, until};
+use walbraid_tests::wait::moment;
 
 use crate::backlog::watch;
 use crate::machine::Reading;
@@ -56,8 +56,7 @@ pub(crate) async fn run(rounds: u32, percent: u32) -> bool {
     let mut pipeline = captured
         .pipeline_with(&configure(&captured, "replicate"))
         .await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
     let extra_ms = compare_commands(&plain, &captured).await;
     let visible_ms = time_new_columns(&captured, &mut pipeline).await;
     println!(
@@ -93,10 +92,9 @@ fn configure(bed: &Bed, mode: &str) -> Config {
 async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
     let bed = small::open_bed().await;
     bed.both("ALTER TABLE sold ADD id bigserial").await;
-    bed.subscriber().await.run("TRUNCATE stock").await;
+    bed.run_on_subscriber("TRUNCATE stock").await;
     let mut pipeline = bed.pipeline_with(&configure(&bed, "replicate")).await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
     bed.both("VACUUM ANALYZE stock").await;
     let (publisher, mut written) = (bed.publisher().await, 0);
     let mut rates: [Samples; 2] = Default::default();
@@ -108,8 +106,7 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
             small::sell(&publisher, range.0, range.1).await;
             publisher.until_free(&bed.name).await;
             let mut pipeline = bed.not_set_up(&configure(&bed, mode));
-            pipeline.start_consumer();
-            pipeline.start_producer();
+            pipeline.start();
             let processes = [
                 ("producer", pipeline.producer().pid()),
                 ("consumer", pipeline.consumer().pid()),
@@ -129,8 +126,7 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
 
 /// The median CPU time of an UPDATE of all rows in a transaction with DDL, relative to one without.
 async fn compare_backfills(rounds: u32, rows: u32) -> f64 {
-    let bed = Bed::new().await;
-    bed.both(
+    let bed = Bed::with_tables(
         "CREATE TABLE filled (id int PRIMARY KEY, amount int, note text)
          WITH (autovacuum_enabled = off)",
     )
@@ -171,9 +167,9 @@ async fn compare_backfills(rounds: u32, rows: u32) -> f64 {
 /// lag of those writes in milliseconds.
 async fn measure_index_build() -> (f64, f64) {
     let bed = small::open_bed().await;
-    bed.subscriber().await.run("TRUNCATE stock").await;
+    bed.run_on_subscriber("TRUNCATE stock").await;
     // The rows with negative keys are never updated. Each keeps the subscriber busy for a second.
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for (session, seconds) in [(&publisher, 0), (&subscriber, 1)] {
         let create = format!(
             "CREATE FUNCTION costly(id bigint) RETURNS bigint IMMUTABLE LANGUAGE plpgsql AS $$
@@ -194,10 +190,7 @@ async fn measure_index_build() -> (f64, f64) {
         let began = Instant::now();
         let is_valid = "SELECT EXISTS (
             SELECT FROM pg_index WHERE indexrelid = to_regclass('by_cost') AND indisvalid)";
-        until("the index is built", LONGEST, async || {
-            subscriber.holds(is_valid).await.then_some(())
-        })
-        .await;
+        subscriber.await_true_within(is_valid, LONGEST).await;
         (began, Instant::now())
     };
     let write = async {
@@ -206,9 +199,7 @@ async fn measure_index_build() -> (f64, f64) {
     };
     let ((began, built), (lags, written)) = tokio::join!(build, write);
     assert!(built < written, "the build outlasted the measurement");
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
     let seconds = (built - began).as_secs_f64();
     assert!(
         seconds >= BUILD_SECONDS as f64,
@@ -226,7 +217,7 @@ async fn create_tables(tables: u32) -> Bed {
         )
     };
     let statements = Vec::from_iter((0..tables).map(create));
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for batch in statements.chunks(BATCH_TABLES).map(<[String]>::concat) {
         tokio::join!(publisher.run(&batch), subscriber.run(&batch));
     }
@@ -266,9 +257,8 @@ async fn compare_commands(plain: &Bed, captured: &Bed) -> f64 {
 
 /// The longest time from the COMMIT of an ADD COLUMN until the subscriber has the column.
 async fn time_new_columns(bed: &Bed, pipeline: &mut Pipeline) -> f64 {
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    let (publisher, subscriber) = bed.sessions().await;
+    pipeline.start();
     pipeline.catch_up().await;
     let mut times = Samples::default();
     for number in 0..REPEATS {
@@ -280,14 +270,11 @@ async fn time_new_columns(bed: &Bed, pipeline: &mut Pipeline) -> f64 {
         );
         let began = Instant::now();
         publisher.run("COMMIT").await;
-        until("the column is visible", LONGEST, async || {
-            subscriber.holds(&is_visible).await.then_some(())
-        })
-        .await;
+        subscriber.await_true_within(&is_visible, LONGEST).await;
         times.push(began.elapsed().as_secs_f64() * 1_000.0);
     }
     println!("ADD COLUMN is visible after {times} ms");
-    pipeline.run(&["schema", "diff"]).await.expect(0);
+    pipeline.succeed(&["schema", "diff"]).await;
     pipeline.terminate().await;
     times.quantile(1.0)
 }

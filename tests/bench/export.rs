@@ -155,10 +155,7 @@ async fn compare_throughput(load: Load, rounds: u32, transactions: u64) -> bool 
     let is_streaming = format!(
         "SELECT count(*) = 1 FROM pg_replication_slots WHERE slot_name = '{peer}' AND active"
     );
-    until("Debezium streams", LONGEST, async || {
-        publisher.holds(&is_streaming).await.then_some(())
-    })
-    .await;
+    publisher.await_true_within(&is_streaming, LONGEST).await;
     let process = Process::start(&config, &["run"]);
     load.write(&publisher, 1, 1).await;
     wait(&config).await;
@@ -288,7 +285,7 @@ async fn measure_lag_beside_rows(rows: u64) -> bool {
         "CREATE TABLE large AS SELECT i AS id, md5(i::text) AS v, now() AS at
          FROM generate_series(1, {rows}) i; ALTER TABLE large ADD PRIMARY KEY (id)"
     );
-    bed.publisher().await.run(&create).await;
+    bed.run_on_publisher(&create).await;
     let ((config, process), began) = (start_sampled_export(&bed).await, Instant::now());
     let export = async {
         command(&config, &["export", "--again", "large"])
@@ -334,7 +331,7 @@ fn judge_latency(name: &str, delays: &Samples) -> bool {
 async fn measure_large_transaction(rows: u64) -> bool {
     let bed = Bed::new().await;
     let create = "CREATE TABLE t (id bigint PRIMARY KEY, v text, at timestamptz DEFAULT now())";
-    bed.publisher().await.run(create).await;
+    bed.run_on_publisher(create).await;
     let insert = format!("INSERT INTO t SELECT i, md5(i::text) FROM generate_series(1, {rows}) i");
     let is_within = measure_memory(&bed, &format!("a transaction of {rows} rows"), &[insert]).await;
     assert_eq!(count_events(open_reader(&bed, &bed.name, "t")).await, rows);

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::until;
 
 use crate::summary::Samples;
 
@@ -69,7 +68,7 @@ pub(crate) async fn run(rounds: u32) -> bool {
     ))
     .await;
     let mut pipeline = bed.pipeline().await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut samples = Samples::default();
     for round in 0..=rounds {
         let first = round * UPDATES / 10;
@@ -83,10 +82,7 @@ pub(crate) async fn run(rounds: u32) -> bool {
         let began = Instant::now();
         publisher.run("COMMIT").await;
         let seen = format!("SELECT count(*) > 0 FROM mark WHERE n = {round}");
-        until("the transaction is seen", LONGEST, async || {
-            subscriber.holds(&seen).await.then_some(())
-        })
-        .await;
+        subscriber.await_true_within(&seen, LONGEST).await;
         let taken_ms = began.elapsed().as_secs_f64() * 1_000.0;
         println!("round {round}: {UPDATES} updates after {taken_ms:.0} ms");
         // The first one waits for the table to be looked at.

@@ -166,7 +166,7 @@ async fn set_up(bed: Bed, work: Work, layout: Layout) -> (Bed, Pipeline) {
         config.text("lanes", "key", "tenant_id");
     }
     if let Work::Stalling(_) = work {
-        bed.subscriber().await.run(STALL).await;
+        bed.run_on_subscriber(STALL).await;
         config
             .set("consumer", "workers", 2)
             .text("consumer", "parallel_safe", "public.sale");
@@ -229,10 +229,7 @@ async fn drain(bed: &Bed, pipeline: &mut Pipeline, layout: Layout, count: u64) -
         "SELECT count(DISTINCT member) = {} AND bool_and(state = 'running') FROM walbraid.lanes",
         layout.members
     );
-    until("every member has its lanes", LONGEST, async || {
-        subscriber.holds(&shared).await.then_some(())
-    })
-    .await;
+    subscriber.await_true_within(&shared, LONGEST).await;
     pipeline.start_producer();
 
     let first = applied(&subscriber, 1).await;
@@ -266,8 +263,8 @@ async fn memory(bed: &Bed, pipeline: &mut Pipeline, order: &str, count: u64) -> 
 
 async fn finish(bed: &Bed, pipeline: &mut Pipeline) {
     pipeline.terminate().await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let (wanted, found) = tokio::join!(checksums(&publisher), checksums(&subscriber));
     assert_eq!(wanted, found, "the tables differ");
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.succeed(&["teardown", "--yes"]).await;
 }

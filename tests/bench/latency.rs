@@ -87,9 +87,8 @@ async fn measure_walbraid(bed: &Bed, written: &mut u64) -> (Samples, Samples) {
     let canary = Canary::start(&bed.topic.kafka, PER_SECOND).await;
     let ours = measure(bed, written, SECONDS).await;
     let kafka = canary.finish().await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.finish().await;
+    pipeline.succeed(&["teardown", "--yes"]).await;
     (ours, kafka)
 }
 

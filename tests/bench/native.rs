@@ -12,37 +12,29 @@ pub(crate) async fn subscribe(bed: &Bed) {
 
 /// Like [`subscribe`], with another publication than the bed's.
 pub(crate) async fn subscribe_to(bed: &Bed, publication: &str) {
-    let publisher = bed.publisher().await;
-    let subscriber = bed.subscriber().await;
     let slot = slot(bed);
-    publisher
-        .run(&format!(
-            "SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"
-        ))
-        .await;
-    subscriber
-        .run(&format!(
-            "CREATE SUBSCRIPTION {slot} CONNECTION '{}' PUBLICATION {publication} WITH (
+    bed.run_on_publisher(&format!(
+        "SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"
+    ))
+    .await;
+    bed.run_on_subscriber(&format!(
+        "CREATE SUBSCRIPTION {slot} CONNECTION '{}' PUBLICATION {publication} WITH (
                  create_slot = false, slot_name = '{slot}', copy_data = false, enabled = false,
                  streaming = parallel)",
-            bed.publisher_url
-        ))
-        .await;
+        bed.publisher_url
+    ))
+    .await;
 }
 
 /// Lets it apply.
 pub(crate) async fn enable(bed: &Bed) {
-    let subscriber = bed.subscriber().await;
-    subscriber
-        .run(&format!("ALTER SUBSCRIPTION {} ENABLE", slot(bed)))
+    bed.run_on_subscriber(&format!("ALTER SUBSCRIPTION {} ENABLE", slot(bed)))
         .await;
 }
 
 /// Stops it, and keeps its slot.
 pub(crate) async fn disable(bed: &Bed) {
-    let subscriber = bed.subscriber().await;
-    subscriber
-        .run(&format!("ALTER SUBSCRIPTION {} DISABLE", slot(bed)))
+    bed.run_on_subscriber(&format!("ALTER SUBSCRIPTION {} DISABLE", slot(bed)))
         .await;
 }
 

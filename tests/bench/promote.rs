@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::text::AssertText;
 
 use crate::summary::Samples;
 
@@ -39,16 +40,13 @@ async fn measure(tables: u32) -> f64 {
             .await;
     }
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     pipeline.consumer().expect_in_log("");
     let lost = bed.lose_publisher();
     let started = Instant::now();
-    let report = pipeline.run(&["promote", &lost]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["promote", &lost]).await.stdout;
     let seconds = started.elapsed().as_secs_f64();
-    assert!(
-        report.contains(&format!("sequences {tables} advanced")),
-        "{report}"
-    );
+    report.assert_has(&[&format!("sequences {tables} advanced")]);
     pipeline.consumer().stops(31).await;
     seconds
 }

@@ -92,7 +92,7 @@ async fn throughput(rounds: u32, transactions: u64) -> ([Verdict<'static>; 2], f
     local_deletes(&bed, "without tombstones", transactions).await;
     let pipeline = bed.set_up(&convergent).await;
     let delete_us = local_deletes(&bed, "with tombstones", transactions).await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.succeed(&["teardown", "--yes"]).await;
     let verdicts = [(1, 0.7), (2, 0.4)].map(|(variant, floor)| Verdict {
         name: variants[variant].0,
         ratio: rates[variant].over(&rates[0]).median(),
@@ -104,7 +104,7 @@ async fn throughput(rounds: u32, transactions: u64) -> ([Verdict<'static>; 2], f
 
 /// Transactions a second for one backlog.
 async fn drain(bed: &Bed, config: &Config, (first, last): (u64, u64), conflicts: bool) -> f64 {
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut pipeline = bed.set_up(config).await;
     // Makes the rows that the backlog updates look as if this stream had written them.
     let touch = |step: u32| {
@@ -142,7 +142,7 @@ async fn drain(bed: &Bed, config: &Config, (first, last): (u64, u64), conflicts:
     println!("  {recorded} conflicts");
     assert_eq!(recorded != "0", conflicts);
     pipeline.terminate().await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.succeed(&["teardown", "--yes"]).await;
     rate
 }
 

@@ -14,8 +14,7 @@ pub(crate) async fn run(times: u32) -> bool {
     let seed = rand::random();
     println!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let bed = Bed::new().await;
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::with_tables(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
     pipeline.catch_up().await;
@@ -52,8 +51,7 @@ pub(crate) async fn run(times: u32) -> bool {
     }
     load.abort();
     drop(load.await);
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let looks = watch.polls();
     watch.finish().await;
     pipeline.terminate().await;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
-use walbraid_tests::wait::until;
 
 const CEILING_BYTES: u64 = 600_000_000;
 const LONGEST: Duration = Duration::from_secs(900);
@@ -24,7 +23,7 @@ pub(crate) async fn run(bed: &Bed) -> bool {
     command(&config, &["setup"]).await.expect(0);
     let consuming = Process::start(&config, &["consume"]);
     let producing = Process::start(&config, &["produce"]);
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut worst = 0;
     for (turn, what, work) in [
         (
@@ -40,10 +39,7 @@ pub(crate) async fn run(bed: &Bed) -> bool {
     ] {
         publisher.run(&work).await;
         let arrived = format!("SELECT count(*) = 1 FROM large WHERE turn = {turn}");
-        until("the row arrives", LONGEST, async || {
-            subscriber.holds(&arrived).await.then_some(())
-        })
-        .await;
+        subscriber.await_true_within(&arrived, LONGEST).await;
         let peak = |process: &Process| peak_resident_bytes(process.pid()).unwrap();
         let (producer, consumer) = (peak(&producing), peak(&consuming));
         println!(

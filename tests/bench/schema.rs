@@ -26,7 +26,7 @@ fn create_table(number: u32) -> String {
 
 pub(crate) async fn run(tables: u32) -> bool {
     let bed = Bed::new().await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let statements = Vec::from_iter((0..tables).map(create_table));
     for batch in statements.chunks(BATCH_TABLES).map(<[String]>::concat) {
         tokio::join!(publisher.run(&batch), subscriber.run(&batch));
@@ -36,7 +36,7 @@ pub(crate) async fn run(tables: u32) -> bool {
     let (pipeline, mut times) = (bed.not_set_up(&bed.config()), Samples::default());
     for round in 1..=ROUNDS {
         let started = Instant::now();
-        let report = pipeline.run(&["schema", "diff"]).await.expect(7).stdout;
+        let report = pipeline.exit_with(7, &["schema", "diff"]).await.stdout;
         let seconds = started.elapsed().as_secs_f64();
         assert!(report.contains("differs in 1 object."), "{report}");
         println!("round {round}: {seconds:.2} s");

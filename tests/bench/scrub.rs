@@ -68,7 +68,7 @@ async fn measure_round(bed: &Bed, percent: u32, written: &mut u64) -> [f64; 3] {
         .await;
     assert_eq!(has_run, percent > 0);
     pipeline.terminate().await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.succeed(&["teardown", "--yes"]).await;
     let share = |side: usize| 100.0 * usage.named[side].1 / usage.elapsed.as_secs_f64();
     let figures = [share(0), share(1), latencies.quantile(0.99)];
     let quantiles = [0.5, 0.95, 0.98, 0.995, 0.999].map(|share| latencies.quantile(share));

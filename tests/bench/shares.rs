@@ -88,7 +88,7 @@ impl BacklogStream {
         pipeline.start_producer();
         self.bed.until_confirmed(end_lsn).await;
         pipeline.start_consumer();
-        pipeline.run(&["wait", "--timeout", "600"]).await.expect(0);
+        pipeline.succeed(&["wait", "--timeout", "600"]).await;
         // Warnings, such as the one about rows that were not copied, do not change the counts.
         pipeline.producer().expect_in_log(" WARN ");
         pipeline.consumer().expect_in_log(" WARN ");
@@ -97,7 +97,7 @@ impl BacklogStream {
         let lane = explained(&pipeline.config).await;
         self.compare_tables().await;
         // This frees the replication origins for the next stream.
-        self.pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        self.pipeline.succeed(&["teardown", "--yes"]).await;
         lane
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::until;
 
 /// Rows of the table that is updated: more than one transaction in a hundred meets another's row
 /// in a window, and all of it stays in memory.
@@ -88,8 +87,5 @@ pub(crate) async fn until_in_kafka(bed: &Bed, publisher: &Session, longest: Dura
         "SELECT confirmed_flush_lsn >= '{target}' FROM pg_replication_slots WHERE slot_name = '{}'",
         bed.name
     );
-    until("the backlog is in Kafka", longest, async || {
-        publisher.holds(&reached).await.then_some(())
-    })
-    .await;
+    publisher.await_true_within(&reached, longest).await;
 }

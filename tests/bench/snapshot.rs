@@ -55,7 +55,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u32) -> Option<bool> {
 /// Tables `t0`, `t1`, … on both sides, with rows of about 100 bytes on the publisher.
 async fn filled(tables: u32, rows: u32) -> Bed {
     let bed = Bed::new().await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for table in 0..tables {
         let create = format!("CREATE TABLE t{table} (id int8, n int, at timestamptz, note text)");
         let key = format!("ALTER TABLE t{table} ADD PRIMARY KEY (id)");
@@ -134,10 +134,7 @@ async fn ours(bed: &Bed, tables: u32, creates: bool) -> (f64, u64) {
     let mut setup = vec!["setup"];
     if creates {
         let names = Vec::from_iter((0..tables).map(|table| format!("t{table}"))).join(", ");
-        bed.subscriber()
-            .await
-            .run(&format!("DROP TABLE {names}"))
-            .await;
+        bed.run_on_subscriber(&format!("DROP TABLE {names}")).await;
         setup.push("--create-schema");
     }
     let began = Instant::now();
@@ -153,7 +150,7 @@ async fn ours(bed: &Bed, tables: u32, creates: bool) -> (f64, u64) {
     );
     pipeline.terminate().await;
     bed.publisher().await.until_free(&bed.name).await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.succeed(&["teardown", "--yes"]).await;
     compare_and_empty(bed, tables).await;
     (seconds, producer.max(consumer))
 }
@@ -164,9 +161,8 @@ async fn start(bed: &Bed) -> Pipeline {
 
 async fn start_after(bed: &Bed, setup: &[&str]) -> Pipeline {
     let mut pipeline = bed.not_set_up(&bed.config());
-    pipeline.run(setup).await.expect(0);
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.succeed(setup).await;
+    pipeline.start();
     allow_warnings(&mut pipeline);
     pipeline
 }
@@ -186,7 +182,7 @@ async fn until_true(session: &Session, sql: &str) {
 }
 
 async fn compare_and_empty(bed: &Bed, tables: u32) {
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for table in 0..tables {
         assert_same_rows(&publisher, &subscriber, &format!("t{table}")).await;
         subscriber.run(&format!("TRUNCATE t{table}")).await;

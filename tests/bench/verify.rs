@@ -43,7 +43,7 @@ pub(crate) async fn run(scale: u32) -> bool {
     // pgbench never updates account 0, so replication cannot overwrite the change.
     bed.both("INSERT INTO pgbench_accounts VALUES (0, 1, 0); CHECKPOINT")
         .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     subscriber
         .run("UPDATE pgbench_accounts SET abalance = 1 WHERE aid = 0")
         .await;

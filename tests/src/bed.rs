@@ -3,21 +3,20 @@
 //! Names are random, so that tests run side by side on one stack. Whatever happens, the place is
 //! cleared away when the test is over.
 
+mod pipeline;
+
 use std::path::PathBuf;
 
 use rand::random;
-use serde_json::Value;
 use tempfile::TempDir;
 
+pub use self::pipeline::Pipeline;
 use crate::config::Config;
-use crate::log::event;
 use crate::oracle;
-use crate::process::{Outcome, Process, run};
 use crate::session::{Session, with_database, with_port};
 use crate::stack::Stack;
 use crate::topic::Topic;
-use crate::trouble::{SLOT_IN_USE, TOLERANCE, Tolerance};
-use crate::wait::{PATIENCE, until};
+use crate::trouble::{TOLERANCE, Tolerance};
 use crate::witness::Witness;
 
 /// The publication of every bed.
@@ -48,6 +47,18 @@ impl Bed {
     /// A place on the shared stack.
     pub async fn new() -> Self {
         Self::on(Stack::shared().await).await
+    }
+
+    /// The same, after these statements have run on both sides.
+    pub async fn with_tables(sql: &str) -> Self {
+        let bed = Self::new().await;
+        bed.both(sql).await;
+        bed
+    }
+
+    /// The same, made [`bare`](Self::bare).
+    pub async fn bare_with(sql: &str) -> Self {
+        Self::with_tables(sql).await.bare()
     }
 
     /// A place on `stack`, with a publication of all tables.
@@ -157,10 +168,25 @@ impl Bed {
         Session::open(&self.subscriber_url).await
     }
 
+    /// A new session on the publisher, and one on the subscriber.
+    pub async fn sessions(&self) -> (Session, Session) {
+        (self.publisher().await, self.subscriber().await)
+    }
+
+    /// Runs statements on the publisher, in a session that ends with them.
+    pub async fn run_on_publisher(&self, sql: &str) {
+        self.publisher().await.run(sql).await;
+    }
+
+    /// Runs statements on the subscriber, in a session that ends with them.
+    pub async fn run_on_subscriber(&self, sql: &str) {
+        self.subscriber().await.run(sql).await;
+    }
+
     /// Runs the same statements on both sides.
     pub async fn both(&self, sql: &str) {
-        self.publisher().await.run(sql).await;
-        self.subscriber().await.run(sql).await;
+        self.run_on_publisher(sql).await;
+        self.run_on_subscriber(sql).await;
     }
 
     /// The smallest configuration for this place, with the number of workers that the run of the
@@ -212,10 +238,7 @@ impl Bed {
              WHERE slot_name = '{}'",
             self.name
         );
-        until("the slot is confirmed", PATIENCE, async || {
-            publisher.holds(&confirmed).await.then_some(())
-        })
-        .await;
+        publisher.await_true(&confirmed).await;
     }
 
     /// Fails the test unless both sides agree.
@@ -243,8 +266,7 @@ impl Bed {
             self.watch(&mut pipeline).await;
         } else {
             self.watch(&mut pipeline).await;
-            pipeline.start_producer();
-            pipeline.start_consumer();
+            pipeline.start();
         }
         pipeline
     }
@@ -259,6 +281,13 @@ impl Bed {
             self.publisher().await.until_free(slot).await;
         }
         self.watch(&mut pipeline).await;
+        pipeline
+    }
+
+    /// The same, but then starts the producer.
+    pub async fn produce_with(&self, config: &Config) -> Pipeline {
+        let mut pipeline = self.set_up(config).await;
+        pipeline.start_producer();
         pipeline
     }
 
@@ -369,150 +398,6 @@ async fn roll_back_prepared(url: &str, name: &str) {
     for row in session.try_rows(&sql).await.unwrap_or_default() {
         for sql in row.into_iter().flatten() {
             drop(session.batch_execute(&sql).await);
-        }
-    }
-}
-
-/// Producer and consumer of a bed.
-pub struct Pipeline {
-    /// Its configuration file.
-    pub config: PathBuf,
-    /// The producer, where it runs.
-    pub producer: Option<Process>,
-    /// The consumer, where it runs.
-    pub consumer: Option<Process>,
-    witness: Option<Witness>,
-}
-
-impl Pipeline {
-    /// Runs a command with the pipeline's configuration.
-    pub async fn run(&self, arguments: &[&str]) -> Outcome {
-        run(&self.config, arguments).await
-    }
-
-    /// Runs `mark-synced` for the tables whose rows were on the servers before the setup. It
-    /// compares no rows, so the scrub will tolerate no difference.
-    pub async fn accept_unverified(&self, subscriber: &Session, stream: &str) {
-        let select = format!(
-            "SELECT table_schema || '.' || table_name FROM walbraid.out_of_sync
-             WHERE stream = '{stream}' AND cause = 'unverified'"
-        );
-        let tables = subscriber.rows(&select).await;
-        let mut command = vec!["mark-synced", "--set=consumer.scrub_percent=0"];
-        command.extend(tables.iter().flatten().flatten().map(String::as_str));
-        self.run(&command).await.expect(0);
-    }
-
-    /// Starts both processes, and waits for the first copy. `wait` would also wait for an export.
-    async fn start_and_copy(&mut self, config: &Config) {
-        self.start_producer();
-        self.start_consumer();
-        let subscriber = Session::open(config.read_text("subscriber", "url")).await;
-        let is_copied = format!(
-            "SELECT count(*) = 0 FROM walbraid.table_sync WHERE stream = '{}' AND state <> 'ready'",
-            config.stream()
-        );
-        until("the first copy is done", 3 * PATIENCE, async || {
-            assert!(self.producer().is_running() && self.consumer().is_running());
-            subscriber.holds(&is_copied).await.then_some(())
-        })
-        .await;
-    }
-
-    /// The first lane, as `status --json` shows it.
-    pub async fn lane(&self) -> Value {
-        let status = self.run(&["status", "--json"]).await.expect(0);
-        let status: Value = serde_json::from_str(&status.stdout).unwrap();
-        status["lanes"][0].clone()
-    }
-
-    /// Waits until `status` shows the lane in `state`, and gives the reason.
-    pub async fn reason_of(&self, state: &str) -> String {
-        until(&format!("the lane is {state}"), PATIENCE, async || {
-            let lane = self.lane().await;
-            let reason = lane["reason"].as_str().unwrap_or_default().to_owned();
-            (lane["state"] == state).then_some(reason)
-        })
-        .await
-    }
-
-    /// Waits until the subscriber has all that the publisher has committed so far.
-    pub async fn catch_up(&self) {
-        let written = self.witness.as_ref().map(Witness::written);
-        self.run(&["wait", "--timeout", "100"]).await.expect(0);
-        if let (Some(witness), Some(written)) = (&self.witness, written) {
-            witness.assert_arrived(written).await;
-        }
-    }
-
-    /// The producer.
-    pub fn producer(&mut self) -> &mut Process {
-        self.producer.as_mut().expect("the producer runs")
-    }
-
-    /// The consumer.
-    pub fn consumer(&mut self) -> &mut Process {
-        self.consumer.as_mut().expect("the consumer runs")
-    }
-
-    /// Lets the scrub find the rows that the test damages next. It must have found none so far.
-    pub fn expect_damage(&mut self) {
-        let found = event("table_out_of_sync").with("the scrub found");
-        assert_eq!(self.consumer().count_in_log(found.clone()), 0);
-        self.consumer().expect_in_log(found);
-    }
-
-    /// Kills the producer and starts another, which may find the slot in use: the server process of
-    /// the one before needs a moment to notice.
-    pub async fn restart_producer(&mut self) {
-        self.producer
-            .take()
-            .expect("the producer runs")
-            .kill()
-            .await;
-        self.start_producer();
-        self.producer().expect(&[SLOT_IN_USE]);
-    }
-
-    /// Kills the consumer and starts another.
-    pub async fn restart_consumer(&mut self) {
-        self.consumer
-            .take()
-            .expect("the consumer runs")
-            .kill()
-            .await;
-        self.start_consumer();
-    }
-
-    /// Starts a producer.
-    pub fn start_producer(&mut self) {
-        self.producer = Some(Process::start(&self.config, &["produce"]));
-    }
-
-    /// Starts a consumer.
-    pub fn start_consumer(&mut self) {
-        self.consumer = Some(Process::start(&self.config, &["consume"]));
-    }
-
-    /// Waits until the processes have exited with 0, as they do after a cutover.
-    pub async fn await_end(&mut self) {
-        self.witness = None;
-        for mut process in [self.producer.take(), self.consumer.take()]
-            .into_iter()
-            .flatten()
-        {
-            assert_eq!(process.expect_in_log("").end().await, 0);
-        }
-    }
-
-    /// Stops what runs, cleanly; what the witness saw was a prefix each time.
-    pub async fn terminate(&mut self) {
-        self.witness = None;
-        for process in [self.producer.take(), self.consumer.take()]
-            .into_iter()
-            .flatten()
-        {
-            process.terminate().await;
         }
     }
 }

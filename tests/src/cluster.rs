@@ -12,7 +12,6 @@ use crate::bed::Bed;
 use crate::service::Service;
 use crate::session::{Session, with_database};
 use crate::stack::Stack;
-use crate::wait::{PATIENCE, until};
 
 /// A way to make a physical copy of a running server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,7 +197,7 @@ impl ClusterServer<'_> {
         let command = json!(["follow", name, source, has_slot, has_feedback]);
         cluster.call(command).await;
         let streams = "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
-        self.await_condition("the standby streams", streams).await;
+        self.await_true(streams).await;
     }
 
     /// Waits until this standby has replayed all that `source` has flushed now.
@@ -207,8 +206,7 @@ impl ClusterServer<'_> {
                        ELSE pg_current_wal_flush_lsn() END";
         let lsn = self.cluster.open_session(source).await.value(flushed).await;
         let replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
-        self.await_condition("the standby has replayed", &replayed)
-            .await;
+        self.await_true(&replayed).await;
     }
 
     /// Makes this standby writable. Its physical slot stays on its former primary.
@@ -274,11 +272,8 @@ impl ClusterServer<'_> {
         self.cluster.call(command).await;
     }
 
-    async fn await_condition(&self, what: &str, query: &str) {
+    async fn await_true(&self, query: &str) {
         let session = self.cluster.open_session(self.name).await;
-        until(what, PATIENCE, async || {
-            session.holds(query).await.then_some(())
-        })
-        .await;
+        session.await_true(query).await;
     }
 }

@@ -44,6 +44,7 @@ pub mod soak;
 pub mod stack;
 pub mod standby;
 pub mod stock;
+pub mod text;
 pub mod topic;
 pub mod trouble;
 pub mod wait;

@@ -40,6 +40,11 @@ impl Outcome {
         self
     }
 
+    /// Its standard output, parsed as JSON.
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:?}"))
+    }
+
     /// Fails the test unless the command ended with `code` and one message; gives the message.
     pub fn stops(self, code: i32) -> String {
         let outcome = self.expect(code);
@@ -206,6 +211,16 @@ impl Process {
     pub fn expect_in_log(&mut self, pattern: impl Into<LogPattern>) -> &mut Self {
         self.expected.push(pattern.into());
         self
+    }
+
+    /// Lets it log this event at level WARN or ERROR.
+    pub fn expect_event(&mut self, name: &'static str) -> &mut Self {
+        self.expect_in_log(event(name))
+    }
+
+    /// Waits until it has logged this event.
+    pub async fn await_event(&self, name: &'static str) {
+        self.wait_for_log(event(name)).await;
     }
 
     /// Its process id.

@@ -90,10 +90,7 @@ async fn count_reads(bed: &Bed) -> Vec<f64> {
         FROM pg_statio_user_tables WHERE relname = 't'";
     let mut reads = Vec::new();
     for server in [bed.publisher().await, bed.subscriber().await] {
-        until("walbraid's sessions have ended", PATIENCE, async || {
-            server.holds(is_alone).await.then_some(())
-        })
-        .await;
+        server.await_true(is_alone).await;
         reads.push(server.value(select).await.parse().unwrap());
     }
     reads

@@ -1,6 +1,7 @@
 //! A session on one of the PostgreSQL servers, for what a test does itself.
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
@@ -41,10 +42,7 @@ impl Session {
         let free = format!(
             "SELECT count(*) = 0 FROM pg_replication_slots WHERE slot_name = '{slot}' AND active"
         );
-        until("nobody reads the slot", PATIENCE, async || {
-            self.holds(&free).await.then_some(())
-        })
-        .await;
+        self.await_true(&free).await;
     }
 
     /// All rows of a query, as text.
@@ -87,6 +85,26 @@ impl Session {
     /// Whether a query that gives one boolean gives true.
     pub async fn holds(&self, sql: &str) -> bool {
         self.value(sql).await == "t"
+    }
+
+    /// Fails the test unless the query returns true.
+    pub async fn assert_true(&self, sql: &str) {
+        self.assert_value(sql, "t").await;
+    }
+
+    /// Fails the test unless the query returns this one value.
+    pub async fn assert_value(&self, sql: &str, expected: &str) {
+        assert_eq!(self.value(sql).await, expected, "{sql}");
+    }
+
+    /// Waits until the query returns true.
+    pub async fn await_true(&self, sql: &str) {
+        self.await_true_within(sql, PATIENCE).await;
+    }
+
+    /// The same, with another deadline.
+    pub async fn await_true_within(&self, sql: &str, deadline: Duration) {
+        until(sql, deadline, async || self.holds(sql).await.then_some(())).await;
     }
 }
 

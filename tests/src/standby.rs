@@ -112,10 +112,7 @@ impl StandbyBed {
             let request = "SELECT pg_logical_emit_message(false, 'walbraid.heartbeat', '', true)";
             let lsn = primary.value(request).await;
             let replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
-            until("the standby has replayed", PATIENCE, async || {
-                standby.holds(&replayed).await.then_some(())
-            })
-            .await;
+            standby.await_true(&replayed).await;
             standby.run("SELECT pg_sync_replication_slots()").await;
             (standby.value(count).await == slots).then_some(())
         })

@@ -32,6 +32,11 @@ pub async fn until<T>(
     }
 }
 
+/// Waits until `condition` is true, for at most [`PATIENCE`].
+pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    until(what, PATIENCE, async || condition().await.then_some(())).await;
+}
+
 /// A check that starts a process or reads a topic must not take a core from the processes under
 /// test, so the pause is three times as long as the check. It prolongs a wait by at most a quarter.
 fn choose_pause(last_check: Duration, waited: Duration) -> Duration {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::connect::{ConnectWorker, ConnectorConfig};
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::until;
 
 use super::workload::SYSBENCH_TABLES;
 
@@ -100,8 +99,5 @@ pub(super) async fn await_last_rows(subscriber: &Session) {
 
 async fn await_row(server: &Session, rows: &str) {
     let select = format!("SELECT EXISTS (SELECT FROM {rows})");
-    until(rows, DEADLINE, async || {
-        server.holds(&select).await.then_some(())
-    })
-    .await;
+    server.await_true_within(&select, DEADLINE).await;
 }

@@ -85,7 +85,7 @@ impl Replica {
             }
             System::Proxied(_) => (walbraid().to_owned(), ""),
             System::Mapped => {
-                bed.subscriber().await.run(RENAME_SCHEMA).await;
+                bed.run_on_subscriber(RENAME_SCHEMA).await;
                 (walbraid().to_owned(), "subscriber.schemas=public=mapped")
             }
             System::Native => {
@@ -175,7 +175,7 @@ impl Replica {
 
     /// Writes the workload on a running stream. Returns the time from its end to the next row.
     pub(super) async fn measure_lag(self, workload: Workload, percent: u32) -> Duration {
-        let (publisher, subscriber) = (self.bed.publisher().await, self.bed.subscriber().await);
+        let (publisher, subscriber) = self.bed.sessions().await;
         let mut processes = self.launch().await;
         pass_marker(&publisher, &subscriber, &mut processes).await;
         workload.write_backlog(&self.bed, percent).await;
@@ -189,7 +189,7 @@ impl Replica {
 
     /// Drains the backlog, compares the tables with `expected`, and drops the database.
     pub(super) async fn drain(self, servers: &[(&str, u32)], expected: &[String]) -> Measurement {
-        let (publisher, subscriber) = (self.bed.publisher().await, self.bed.subscriber().await);
+        let (publisher, subscriber) = self.bed.sessions().await;
         if let Some(config) = self.config.as_ref().filter(|_| self.is_consumer_alone) {
             let end_lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
             let mut producer = Process::start_binary(&self.binary, config, &["produce"]);

@@ -19,7 +19,7 @@ pub(super) async fn run(percent: u32) -> (String, bool) {
     // A copy would be the first use of every table.
     let bed = Bed::new().await.without(&["snapshot.mode"]);
     bed.both(drain::MARKERS).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let create = for_each_table(
         TABLES,
         "CREATE TABLE t%s (id int PRIMARY KEY, code varchar(40) UNIQUE, at timestamptz)",

@@ -189,7 +189,7 @@ impl Workload {
             }
         }
         if self.has_trigger() {
-            bed.subscriber().await.run(STALLING_TRIGGER).await;
+            bed.run_on_subscriber(STALLING_TRIGGER).await;
         }
     }
 
@@ -228,14 +228,12 @@ impl Workload {
                 publisher.run("SET synchronous_commit = off").await;
                 publisher.run(&format!("CALL run_mix({size})")).await;
             }
-            Self::Insert => bed.publisher().await.run(&insert_readings(size)).await,
+            Self::Insert => bed.run_on_publisher(&insert_readings(size)).await,
             Self::Update => {
-                bed.publisher()
-                    .await
-                    .run("UPDATE readings SET value = value + 1")
+                bed.run_on_publisher("UPDATE readings SET value = value + 1")
                     .await;
             }
-            Self::Delete => bed.publisher().await.run("DELETE FROM readings").await,
+            Self::Delete => bed.run_on_publisher("DELETE FROM readings").await,
         }
     }
 }
@@ -251,7 +249,7 @@ fn insert_readings(rows: u64) -> String {
 async fn prepare_sysbench(bed: &Bed) {
     sysbench(&bed.publisher_url, &format!("{SYSBENCH_ROWS} prepare")).await;
     sysbench(&bed.subscriber_url, "--table-size=1 prepare").await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for number in 1..=SYSBENCH_TABLES {
         subscriber.run(&format!("TRUNCATE sbtest{number}")).await;
         let rows = publisher

@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
-use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
 
 use super::{Load, count_events, open_reader, set_up, wait};
@@ -27,7 +26,7 @@ pub(super) async fn measure_memory(keys: u64) -> bool {
     let config = set_up(&bed, "initial", Load::Tables).await;
     let producer = Process::start(&config, &["produce"]);
     let mut exporter = Process::start(&config, &["export"]);
-    exporter.expect_in_log(event("export_incomplete"));
+    exporter.expect_event("export_incomplete");
     wait(&config).await;
     publisher.run("DROP TABLE old").await;
     wait(&config).await;

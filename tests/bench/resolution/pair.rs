@@ -65,8 +65,7 @@ impl NodePair {
     /// Starts both streams, and waits until they are idle.
     async fn settle(&mut self) {
         for stream in &mut self.streams {
-            stream.start_producer();
-            stream.start_consumer();
+            stream.start();
         }
         for stream in &self.streams {
             stream.catch_up().await;
@@ -159,8 +158,7 @@ pub(super) async fn idle_records() -> (f64, f64) {
     pair.settle().await;
     let (there, back) = tokio::join!(records_a_day(&pair.beds[0]), records_a_day(&pair.beds[1]));
     pair.finish().await;
-    let bed = Bed::new().await;
-    bed.both(TABLE).await;
+    let bed = Bed::with_tables(TABLE).await;
     let mut config = bed.config();
     with_lanes(&mut config);
     let mut pipeline = bed.pipeline_with(&config).await;

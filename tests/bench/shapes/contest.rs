@@ -83,7 +83,7 @@ impl<'a> ShapeContest<'a> {
         }
         let filler_bed = if workload.kind == ShapeKind::BehindVacuum {
             let other = Bed::new().await;
-            other.publisher().await.run(FILLER_TABLE).await;
+            other.run_on_publisher(FILLER_TABLE).await;
             Some(other)
         } else {
             None
@@ -260,7 +260,7 @@ impl<'a> ShapeContest<'a> {
                 let restore = ["-j4", "--no-privileges", "-d", target, "dump"];
                 deployment.run_client("pg_dump", &dump).await;
                 deployment.run_client("pg_restore", &restore).await;
-                self.native_bed.subscriber().await.run("ANALYZE").await;
+                self.native_bed.run_on_subscriber("ANALYZE").await;
             }
             Contender::Walbraid => {
                 deployment

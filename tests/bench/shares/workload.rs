@@ -60,7 +60,7 @@ impl ShareWorkload {
             Self::Shape(shape) => bed.both(&shape.build_schema()).await,
             Self::Shop => {
                 let pipeline = bed.not_set_up(&configure_shop(bed));
-                pipeline.run(&["demo", "--only=shop"]).await.expect(0);
+                pipeline.succeed(&["demo", "--only=shop"]).await;
             }
         }
     }
@@ -68,13 +68,13 @@ impl ShareWorkload {
     pub(super) async fn write_backlog(&self, bed: &Bed) {
         match self {
             Self::EndToEnd(workload) => workload.write_backlog(bed, BACKLOG_PERCENT).await,
-            Self::Shape(shape) => bed.publisher().await.run(&shape.build_backlog(0)).await,
+            Self::Shape(shape) => bed.run_on_publisher(&shape.build_backlog(0)).await,
             Self::Shop => {
                 // The load watches a subscriber, so it needs a running stream of its own.
                 let mut pipeline = bed.pipeline_with(&configure_shop(bed)).await;
-                pipeline.run(&SHOP_LOAD).await.expect(0);
+                pipeline.succeed(&SHOP_LOAD).await;
                 pipeline.terminate().await;
-                pipeline.run(&["teardown", "--yes"]).await.expect(0);
+                pipeline.succeed(&["teardown", "--yes"]).await;
             }
         }
     }

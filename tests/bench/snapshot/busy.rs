@@ -32,7 +32,7 @@ const IS_QUIET: &str = "SELECT count(*) = 0 FROM pg_stat_activity
 /// Returns false unless every round reaches the rate and ends with the table ready.
 pub(super) async fn resync(rows: u32, rounds: u32) -> bool {
     let bed = filled(1, rows).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut pipeline = start(&bed).await;
     until_true(&subscriber, ALL_READY).await;
     let number = async |sql| publisher.value(sql).await.parse::<f64>().unwrap();
@@ -43,7 +43,7 @@ pub(super) async fn resync(rows: u32, rounds: u32) -> bool {
         let mut load = start_load(&bed, rows).await;
         until_true(&publisher, &format!("SELECT NOT ({IS_QUIET})")).await;
         let (first_xid, began) = (number(NEXT_XID).await, Instant::now());
-        pipeline.run(&["resync", "t0", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "t0", "--yes"]).await;
         while !subscriber.holds(ALL_READY).await {
             if began.elapsed() > READY_WITHIN {
                 println!("snapshot busy: not ready after {READY_WITHIN:?}");

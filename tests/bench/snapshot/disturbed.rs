@@ -20,11 +20,11 @@ const KILLS: u32 = 10;
 /// transaction also changes `t0`.
 pub(super) async fn lag(bed: Bed) -> bool {
     bed.both("CREATE TABLE ticks (id int PRIMARY KEY)").await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut pipeline = start(&bed).await;
     until_true(&subscriber, ALL_READY).await;
     pipeline.catch_up().await;
-    pipeline.run(&["resync", "t0", "--yes"]).await.expect(0);
+    pipeline.succeed(&["resync", "t0", "--yes"]).await;
     let (began, mut lags) = (Instant::now(), Samples::default());
     for tick in 1_u32.. {
         // One more sample after the table is ready covers the end of the handover.
@@ -82,12 +82,12 @@ pub(super) async fn kills(scale: u32) -> bool {
         &bed.publisher_url,
         &format!("-n -c 4 -R 300 -T {}", LONGEST.as_secs()),
     );
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut pipeline = start(&bed).await;
     for _ in 0..KILLS {
         // Keep a copy running, so that the kills hit one.
         if subscriber.holds(ALL_READY).await {
-            pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+            pipeline.succeed(&["resync", "--all", "--yes"]).await;
         }
         tokio::time::sleep(Duration::from_millis(random.random_range(200..6_000))).await;
         let state = "SELECT format('%s at %s rows', state, rows) FROM walbraid.table_sync

@@ -8,8 +8,9 @@ mod long {
     use walbraid_tests::process::{Process, peak_resident_bytes};
     use walbraid_tests::proxy::Proxy;
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::text::AssertText;
     use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LOG};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     /// About 9 MB, which lz4 cannot compress.
     const INSERT_NOISE: &str = "
@@ -44,24 +45,23 @@ mod long {
         let mut setup = Process::start(&pipeline.config, &["setup"]);
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0);
-        pipeline.start_producer();
-        pipeline.producer().expect(&[CARRYING]);
+        pipeline.spawn_producer().expect(&[CARRYING]);
         let publisher = bed.publisher().await;
         let write = async || {
             publisher.run(INSERT_NOISE).await;
             let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
             bed.until_confirmed(&end).await;
         };
-        until("a batch is large", PATIENCE, async || {
+        eventually("a batch is large", async || {
             write().await;
-            (find_largest_batch(&bed) > 3_000_000).then_some(())
+            find_largest_batch(&bed) > 3_000_000
         })
         .await;
         // Every record still fits. The broker may learn of the limit a moment later.
         bed.topic.configure("max.message.bytes", "1048588").await;
-        until("a batch is refused", PATIENCE, async || {
+        eventually("a batch is refused", async || {
             write().await;
-            pipeline.producer().has_told(CARRYING).then_some(())
+            pipeline.producer().has_told(CARRYING)
         })
         .await;
         pipeline.producer().recovers(CARRYING, 1..=1).await;
@@ -69,8 +69,8 @@ mod long {
         pipeline.start_consumer();
         let subscriber = bed.subscriber().await;
         let expected = publisher.value(DIGEST).await;
-        until("all rows have arrived", PATIENCE, async || {
-            (subscriber.value(DIGEST).await == expected).then_some(())
+        eventually("all rows have arrived", async || {
+            subscriber.value(DIGEST).await == expected
         })
         .await;
         for pid in [pipeline.producer().pid(), pipeline.consumer().pid()] {
@@ -96,8 +96,7 @@ mod long {
         bed.write(&config, "walbraid");
         pipeline.start_producer();
         pipeline.producer().expect(&[CARRYING, ACKNOWLEDGEMENT]);
-        pipeline.start_consumer();
-        pipeline.consumer().expect(&[LOG, GROUP]);
+        pipeline.spawn_consumer().expect(&[LOG, GROUP]);
         let publisher = bed.publisher().await;
         publisher.run(INSERT_NOISE).await;
 
@@ -107,8 +106,8 @@ mod long {
         let extended = event("fetch_timeout_extended");
         pipeline.consumer().wait_for_log(extended).await;
         let (subscriber, expected) = (bed.subscriber().await, publisher.value(DIGEST).await);
-        until("all rows have arrived", PATIENCE, async || {
-            (subscriber.value(DIGEST).await == expected).then_some(())
+        eventually("all rows have arrived", async || {
+            subscriber.value(DIGEST).await == expected
         })
         .await;
         pipeline.terminate().await;
@@ -122,7 +121,7 @@ mod long {
         let mut config = bed.config();
         let pipeline = bed.run_setup(&config).await;
         let check = async || {
-            let outcome = pipeline.run(&["check"]).await.expect(0);
+            let outcome = pipeline.succeed(&["check"]).await;
             outcome.stdout + outcome.stderr.as_str()
         };
         let near = check().await;
@@ -133,8 +132,6 @@ mod long {
         config.text("kafka", "bootstrap.servers", &proxy.address());
         bed.write(&config, "walbraid");
         let far = check().await;
-        for expected in ["socket.receive.buffer.bytes = 102400", "limits batches to"] {
-            assert!(far.contains(expected), "{far}");
-        }
+        far.assert_has(&["socket.receive.buffer.bytes = 102400", "limits batches to"]);
     }
 }

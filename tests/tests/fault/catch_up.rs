@@ -7,7 +7,7 @@ use walbraid_tests::process::run;
 /// A stream with a backlog of small transactions, whose producer's role is no superuser.
 async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
     let limit = format!("ALTER DATABASE {} SET temp_file_limit = '1GB'", bed.name);
-    bed.publisher().await.run(&limit).await;
+    bed.run_on_publisher(&limit).await;
     bed.both(
         "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO walbraid_scram;
          ALTER DEFAULT PRIVILEGES GRANT SELECT ON SEQUENCES TO walbraid_scram;
@@ -28,7 +28,7 @@ async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
         &["setup", "--print-capture"],
     )
     .await;
-    bed.publisher().await.run(&capture.expect(0).stdout).await;
+    bed.run_on_publisher(&capture.expect(0).stdout).await;
     let pipeline = bed.set_up(&config).await;
     write_backlog(bed, transactions).await;
     pipeline
@@ -40,30 +40,22 @@ async fn write_backlog(bed: &Bed, transactions: u32) {
              INSERT INTO t (v) SELECT generate_series(1, 20); COMMIT;
          END LOOP; PERFORM pg_sleep(1); END $$"
     );
-    bed.publisher().await.run(&write).await;
+    bed.run_on_publisher(&write).await;
 }
 
 async fn finish(bed: &Bed, mut pipeline: Pipeline) {
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// Returns the output of `check`.
 async fn check_refusal(cause: &str) -> String {
     let bed = Bed::new().await.watched();
     let mut pipeline = set_up_backlog(&bed, 1_000).await;
-    bed.publisher()
-        .await
-        .run(&cause.replace('@', &bed.name))
-        .await;
+    bed.run_on_publisher(&cause.replace('@', &bed.name)).await;
     let report = pipeline.run(&["check"]).await.stdout;
     pipeline.start_producer();
-    pipeline
-        .producer()
-        .wait_for_log(event("catch_up_refused"))
-        .await;
+    pipeline.producer().await_event("catch_up_refused").await;
     finish(&bed, pipeline).await;
     report
 }
@@ -90,7 +82,7 @@ mod long {
     use walbraid_tests::session::with_port;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::moment;
 
     use super::*;
 
@@ -103,11 +95,8 @@ mod long {
             bed.name
         );
         let producer = pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
-        producer.wait_for_log(event("catch_up_started")).await;
-        until("the walsender has ended", PATIENCE, async || {
-            publisher.holds(&is_free).await.then_some(())
-        })
-        .await;
+        producer.await_event("catch_up_started").await;
+        publisher.await_true(&is_free).await;
         producer.pause();
         publisher.until_free(&bed.name).await;
     }
@@ -152,16 +141,13 @@ mod long {
         let await_standby = async || {
             let has_all = "SELECT restart_lsn >= pg_current_wal_flush_lsn()
                            FROM pg_replication_slots WHERE slot_name = 'standby'";
-            until("the standby has the WAL", PATIENCE, async || {
-                publisher.holds(has_all).await.then_some(())
-            })
-            .await;
+            publisher.await_true(has_all).await;
         };
         let config = pipeline.config.clone();
         let produce = || Process::start(&config, &["produce", "--set=publisher.failover=true"]);
         await_standby().await;
         let producer = produce();
-        producer.wait_for_log(event("catch_up_ended")).await;
+        producer.await_event("catch_up_ended").await;
         assert_eq!(producer.count_in_log(event("catch_up_refused")), 0);
         producer.terminate().await;
 
@@ -171,10 +157,7 @@ mod long {
         write_backlog(&bed, 10).await;
         pipeline.producer = Some(produce());
         pipeline.start_consumer();
-        pipeline
-            .producer()
-            .wait_for_log(event("catch_up_ended"))
-            .await;
+        pipeline.producer().await_event("catch_up_ended").await;
         moment(Duration::from_secs(1)).await;
         assert!(
             bed.subscriber()
@@ -185,11 +168,9 @@ mod long {
         let is_behind = "SELECT max(confirmed_flush_lsn) FILTER (WHERE failover)
                              <= max(restart_lsn) FILTER (WHERE slot_name = 'standby')
                          FROM pg_replication_slots";
-        assert!(publisher.holds(is_behind).await);
+        publisher.assert_true(is_behind).await;
         proxy.pass(Duration::ZERO);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
         // The server's shutdown would wait for this connection.
         standby.kill().await.unwrap();
         proxy.cut();
@@ -204,12 +185,11 @@ mod long {
             pipeline.start_producer();
             let mut producer = pipeline.producer.take().unwrap();
             producer.expect(&[SLOT_IN_USE]);
-            producer.wait_for_log(event("catch_up_started")).await;
+            producer.await_event("catch_up_started").await;
             moment(Duration::from_millis(delay_ms)).await;
             producer.kill().await;
         }
-        pipeline.start_producer();
-        pipeline.producer().expect(&[SLOT_IN_USE]);
+        pipeline.spawn_producer().expect(&[SLOT_IN_USE]);
         finish(&bed, pipeline).await;
     }
 
@@ -218,11 +198,11 @@ mod long {
         let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
-        let status = pipeline.run(&["status"]).await.expect(0).stdout;
+        let status = pipeline.succeed(&["status"]).await.stdout;
         assert!(status.contains("catching up through SQL"), "{status}");
         let mut standby = Process::start(&pipeline.config, &["produce"]);
         standby.expect(&[SLOT_IN_USE]);
-        standby.wait_for_log(event("slot_in_use")).await;
+        standby.await_event("slot_in_use").await;
         pipeline.producer.replace(standby).unwrap().kill().await;
         finish(&bed, pipeline).await;
     }
@@ -237,7 +217,7 @@ mod long {
              SELECT pg_replication_slot_advance('{}', pg_current_wal_flush_lsn())",
             bed.name
         );
-        bed.publisher().await.run(&skip).await;
+        bed.run_on_publisher(&skip).await;
         pipeline.producer().resume();
         pipeline.producer().stops(32).await;
     }

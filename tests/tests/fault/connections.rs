@@ -4,18 +4,16 @@ use std::os::unix::fs::PermissionsExt;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::gateway::Gateway;
-use walbraid_tests::log::event;
 use walbraid_tests::process::run_under;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::{CARRYING, CATALOGUE, LANE, SLOT_IN_USE, TARGET};
-use walbraid_tests::wait::{PATIENCE, until};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, d date, i interval, f float8, s text)";
 
 #[tokio::test]
 async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
-    let bed = Bed::new().await.watched();
-    bed.both(TABLE).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let bed = Bed::with_tables(TABLE).await.watched();
+    let (publisher, subscriber) = bed.sessions().await;
     let alter = |setting| format!("ALTER DATABASE {} SET {setting}", bed.name);
     for setting in [
         "DateStyle = 'SQL, DMY'",
@@ -36,12 +34,10 @@ async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
     let row = "(1, '2026-03-04', '-1 day -2 hours', pi(), 'café')";
     publisher.run(&format!("INSERT INTO t VALUES {row}")).await;
     pipeline.catch_up().await;
-    assert!(
-        subscriber
-            .holds(&format!("SELECT t = {row}::t FROM t"))
-            .await
-    );
-    pipeline.run(&["check"]).await.expect(0);
+    subscriber
+        .assert_true(&format!("SELECT t = {row}::t FROM t"))
+        .await;
+    pipeline.succeed(&["check"]).await;
     pipeline.terminate().await;
 }
 
@@ -56,11 +52,8 @@ async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
     ] {
         let gateway = Gateway::to(&bed.subscriber_url, Some(rewrite)).await;
         let url = format!("subscriber.url={}", gateway.url);
-        let message = pipeline.run(&["consume", "--set", &url]).await.stops(41);
-        assert!(
-            message.contains("pooler") && message.contains(detail),
-            "{message}"
-        );
+        let message = pipeline.fail(41, &["consume", "--set", &url]).await;
+        message.assert_has(&["pooler", detail]);
     }
 }
 
@@ -79,7 +72,7 @@ async fn a_pooler_is_a_configuration_error() {
     ] {
         let gateway = Gateway::to(server, Some(rewrite)).await;
         let url = format!("{side}.url={}", gateway.url);
-        let message = pipeline.run(&[command, "--set", &url]).await.stops(2);
+        let message = pipeline.fail(2, &[command, "--set", &url]).await;
         assert!(message.contains("instead of a pooler"), "{message}");
     }
 }
@@ -120,30 +113,23 @@ async fn running_processes_retry_a_refused_login_and_reread_the_password() {
         bed.write(&config, "walbraid");
     };
     store("wrong");
-    pipeline.run(&["consume"]).await.stops(11);
-    pipeline.run(&["produce"]).await.stops(11);
+    pipeline.fail(11, &["consume"]).await;
+    pipeline.fail(11, &["produce"]).await;
 
     store("first-secret");
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
     pipeline.consumer().expect(&[LANE, CATALOGUE, TARGET]);
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
-    until("the first row arrives", PATIENCE, async || {
-        subscriber
-            .holds("SELECT count(*) = 1 FROM t")
-            .await
-            .then_some(())
-    })
-    .await;
+    subscriber.await_true("SELECT count(*) = 1 FROM t").await;
 
     let refused = "password authentication failed";
     pipeline.producer().expect_in_log(refused);
     pipeline
         .consumer()
         .expect_in_log(refused)
-        .expect_in_log(event("lock_query_failed"));
+        .expect_event("lock_query_failed");
     bed.both(&format!("ALTER ROLE {role} PASSWORD 'second-secret'"))
         .await;
     bed.both(&format!(
@@ -155,8 +141,7 @@ async fn running_processes_retry_a_refused_login_and_reread_the_password() {
     pipeline.consumer().wait_for_log(refused).await;
 
     store("second-secret");
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(pipeline.producer().count_in_log("-secret"), 0);
     assert_eq!(pipeline.consumer().count_in_log("-secret"), 0);
     pipeline.terminate().await;

@@ -7,7 +7,7 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::{Server, Stack};
     use walbraid_tests::standby::StandbyBed;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     #[tokio::test]
     async fn setup_adopts_a_slot_of_patroni_only_if_nothing_has_read_it() {
@@ -45,11 +45,10 @@ mod long {
         assert!(report.contains("Patroni drops slot"), "{report}");
         let mut pipeline = bed.pipeline_with(&config).await;
         patroni.run("INSERT INTO t VALUES (3)").await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
         let is_ordinary =
             format!("SELECT NOT failover FROM pg_replication_slots WHERE slot_name = '{name}'");
-        assert!(patroni.holds(&is_ordinary).await);
+        patroni.assert_true(&is_ordinary).await;
         pipeline.terminate().await;
     }
 
@@ -59,15 +58,14 @@ mod long {
         let process = pair.start_stream().await;
         let file = pair.config_path();
         let await_state = async |expected: Value| {
-            until("status shows the protection", PATIENCE, async || {
-                let report = run(&file, &["status", "--json"]).await.stdout;
-                let report: Value = serde_json::from_str(&report).unwrap();
-                (report["failover"] == expected).then_some(())
+            eventually("status shows the protection", async || {
+                let report = run(&file, &["status", "--json"]).await.json();
+                report["failover"] == expected
             })
             .await;
         };
         let own = format!("ALTER TABLE t OWNER TO {}", pair.bed.name);
-        pair.bed.subscriber().await.run(&own).await;
+        pair.bed.run_on_subscriber(&own).await;
         let report = run(&file, &["check"]).await.expect(0).stdout;
         assert!(report.contains("sync_replication_slots = on"), "{report}");
 

@@ -4,10 +4,10 @@ use serde_json::json;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::front::Front;
-use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::registry::set_compatibility;
 use walbraid_tests::service::Service;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::{CARRYING, SCHEMA};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
@@ -28,16 +28,12 @@ async fn hosted() -> (Bed, Service, Config) {
 
 fn start_producer(pipeline: &mut Pipeline) {
     pipeline.start_producer();
-    pipeline
-        .producer()
-        .expect_in_log(event("compatibility_not_set"));
+    pipeline.producer().expect_event("compatibility_not_set");
 }
 
 async fn start(bed: &Bed, config: &Config) -> Pipeline {
     let mut pipeline = bed.pipeline_with(config).await;
-    pipeline
-        .producer()
-        .expect_in_log(event("compatibility_not_set"));
+    pipeline.producer().expect_event("compatibility_not_set");
     publish(bed, "INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
     pipeline
@@ -69,16 +65,14 @@ async fn every_command_works_with_oidc_a_context_a_rate_limit_and_fixed_compatib
     let mut pipeline = start(&bed, &config).await;
     publish(&bed, "ALTER TABLE t ADD v text").await;
     publish(&bed, "INSERT INTO t VALUES (2, 'two')").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.catch_up_equal(&bed).await;
+    pipeline.succeed(&["check"]).await;
     pipeline.reason_of("running").await;
     let subjects = ["-value", ".public.t"].map(|end| format!(":.eu:{}{end}", bed.topic.name));
     assert_eq!(registry.call(json!(["subjects"])).await, json!(subjects));
     publish(&bed, "DROP TABLE t").await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.finish().await;
+    pipeline.succeed(&["teardown"]).await;
     assert_eq!(registry.call(json!(["subjects"])).await, json!([]));
 }
 
@@ -98,20 +92,18 @@ async fn running_processes_retry_a_refused_token_and_reread_its_file() {
         .call(json!(["accept", "Bearer second-token"]))
         .await;
     pipeline.consumer().resume();
-    bed.publisher().await.run("ALTER TABLE t ADD w int").await;
-    bed.publisher().await.run("INSERT INTO t VALUES (3)").await;
+    bed.run_on_publisher("ALTER TABLE t ADD w int").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (3)").await;
     pipeline
         .producer()
         .expect(&[CARRYING])
         .wait_for_log("401 Unauthorized")
         .await;
     pipeline.consumer().wait_for_log("401 Unauthorized").await;
-    let checked = pipeline.run(&["check"]).await.expect(24).stdout;
+    let checked = pipeline.exit_with(24, &["check"]).await.stdout;
     assert!(!checked.contains("first-token"), "{checked}");
     registry.write("token", "second-token");
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// The backlog has a definition that no longer exists, and a schema that is larger than a record.
@@ -127,7 +119,7 @@ async fn recovers_from_a_wipe(reuse_ids: bool) {
     ))
     .await;
     let mut pipeline = start(&bed, &config).await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     publish(
         &bed,
         "INSERT INTO t VALUES (2); INSERT INTO wide VALUES (1)",
@@ -137,12 +129,11 @@ async fn recovers_from_a_wipe(reuse_ids: bool) {
     publish(&bed, "INSERT INTO t VALUES (3, 3)").await;
     pipeline.terminate().await;
     registry.call(json!(["wipe", reuse_ids])).await;
-    pipeline.start_consumer();
     pipeline
-        .consumer()
+        .spawn_consumer()
         .expect(&[SCHEMA])
-        .expect_in_log(event("schema_recovered"))
-        .wait_for_log(event("schema_recovered"))
+        .expect_event("schema_recovered")
+        .await_event("schema_recovered")
         .await;
     start_producer(&mut pipeline);
     publish(
@@ -150,9 +141,7 @@ async fn recovers_from_a_wipe(reuse_ids: bool) {
         "INSERT INTO wide VALUES (2); INSERT INTO t VALUES (4, 4)",
     )
     .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -197,8 +186,7 @@ async fn a_400_stops_the_producer_and_the_consumer_alike() {
 
 #[tokio::test]
 async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
-    let bed = Bed::new().await.watched();
-    bed.both(TABLE).await;
+    let bed = Bed::with_tables(TABLE).await.watched();
     let url = &bed.stack.addresses.registry_url;
     let registry = Front::of(url).await;
     registry.refuse("PUT", "/config/", 403);
@@ -229,14 +217,11 @@ async fn contradictory_login_settings_are_reported_without_their_values() {
         .await
         .expect(2)
         .stderr;
-    for part in ["only one of", "registry.cert_file", "Name: value"] {
-        assert!(message.contains(part), "{message}");
-    }
+    message.assert_has(&["only one of", "registry.cert_file", "Name: value"]);
     assert!(!message.contains("hunter2"), "{message}");
 }
 
 mod long {
-    use walbraid_tests::wait::{PATIENCE, until};
 
     use super::*;
 
@@ -258,7 +243,7 @@ mod long {
             later_inserts.push(format!("INSERT INTO t{number} VALUES (900000, 0, 'new')"));
         }
         let mut pipeline = start(&bed, &config).await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         for statements in [inserts, migration, later_inserts] {
             publish(&bed, &statements.join("; ")).await;
         }
@@ -266,13 +251,10 @@ mod long {
         registry.call(json!(["wipe", false])).await;
         pipeline.start_consumer();
         let subscriber = bed.subscriber().await;
-        until("the rows have arrived", PATIENCE, async || {
-            let has_rows = "SELECT count(*) = 2 FROM t12";
-            subscriber.holds(has_rows).await.then_some(())
-        })
-        .await;
+        let has_rows = "SELECT count(*) = 2 FROM t12";
+        subscriber.await_true(has_rows).await;
         let is_raised = "SELECT nextval('t7_id_seq') > 900000";
-        assert!(subscriber.holds(is_raised).await);
+        subscriber.assert_true(is_raised).await;
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
@@ -297,9 +279,7 @@ mod long {
             .await;
         assert_eq!(registry.call(json!(["subjects"])).await, subjects);
         publish(&bed, "INSERT INTO t VALUES (2)").await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 
     #[tokio::test]

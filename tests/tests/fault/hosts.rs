@@ -12,7 +12,7 @@ mod long {
         let standby = StandbyBed::new(side).await;
         let process = standby.start_stream().await;
         standby.fail_over(PATIENCE).await;
-        process.wait_for_log(event("primary_replaced")).await;
+        process.await_event("primary_replaced").await;
         // A new process knows nothing of the frozen first host.
         for command in ["wait", "status", "verify"] {
             run(&standby.config_path(), &[command]).await.expect(0);
@@ -40,7 +40,7 @@ mod long {
         publisher.run("INSERT INTO t VALUES (1)").await;
         pipeline.catch_up().await;
         standby.await_standby().await;
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
 
         let address = format!("--set=publisher.url={}", standby.standby_url);
         let mut producer = Process::start(&pipeline.config, &["produce", &address]);

@@ -5,8 +5,9 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::stack::{Server, Stack};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LANE, LOG, START};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 
 #[tokio::test]
 async fn kafka_killed_and_back_under_load() {
@@ -27,11 +28,10 @@ async fn kafka_killed_and_back_under_load() {
     load.await.unwrap();
     pipeline
         .producer()
-        .wait_for_log(event("kafka_unacknowledged"))
+        .await_event("kafka_unacknowledged")
         .await;
     bed.stack.start(Server::Kafka).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     // On a slow machine the claim may wait so long, too.
     pipeline.producer().recovers(ACKNOWLEDGEMENT, 1..=2).await;
     pipeline.consumer().tells(LOG, 1..=1);
@@ -56,19 +56,18 @@ async fn nothing_is_confirmed_that_kafka_has_not_acknowledged() {
     publisher.run("INSERT INTO t VALUES (1)").await;
     pipeline
         .producer()
-        .wait_for_log(event("kafka_unacknowledged"))
+        .await_event("kafka_unacknowledged")
         .await;
     let confirmed = format!(
         "SELECT confirmed_flush_lsn <= '{before}' FROM pg_replication_slots WHERE slot_name = '{}'",
         bed.name
     );
-    assert!(publisher.holds(&confirmed).await);
+    publisher.assert_true(&confirmed).await;
     // The transaction that was read and not acknowledged is sent again by another producer.
     pipeline.restart_producer().await;
     pipeline.producer().expect(&[CARRYING, ACKNOWLEDGEMENT]);
     bed.stack.start(Server::Kafka).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     // None where Kafka was back before it was missed.
     pipeline.producer().recovers(CARRYING, 0..=1).await;
     // The consumer has two clients. After a clean shutdown, only one of them may get an error.
@@ -84,21 +83,15 @@ async fn kafka_down_when_the_processes_start() {
     let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
     bed.stack.stop(Server::Kafka).await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.producer().expect(&[CARRYING]);
     pipeline.consumer().expect(&[START]);
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-    pipeline
-        .producer()
-        .wait_for_log(event("retry_started"))
-        .await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+    pipeline.producer().await_event("retry_started").await;
     bed.stack.start(Server::Kafka).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=1).await;
     pipeline.consumer().recovers(START, 0..=1).await;
     pipeline.terminate().await;
@@ -118,36 +111,26 @@ async fn a_broker_that_takes_less_than_before_gets_smaller_records_or_a_named_st
     let publisher = bed.publisher().await;
     // The broker may learn it a moment later.
     let insert = format!("INSERT INTO t SELECT count(*), {NOISE} FROM t");
-    until("a record was too large", PATIENCE, async || {
+    eventually("a record was too large", async || {
         publisher.run(&insert).await;
-        pipeline.producer().has_told(CARRYING).then_some(())
+        pipeline.producer().has_told(CARRYING)
     })
     .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=1).await;
 
     bed.topic.configure("max.message.bytes", "2000").await;
-    until("the producer has ended", PATIENCE, async || {
+    eventually("the producer has ended", async || {
         publisher.run(&insert).await;
-        (!pipeline.producer().is_running()).then_some(())
+        !pipeline.producer().is_running()
     })
     .await;
     let message = pipeline.producer().stops(23).await;
-    assert!(
-        message.contains("HINT:  Raise") && message.contains("max.message.bytes"),
-        "{message}"
-    );
+    message.assert_has(&["HINT:  Raise", "max.message.bytes"]);
     pipeline.producer = None;
     bed.topic.configure("max.message.bytes", "1000000").await;
-    pipeline.start_producer();
-    pipeline
-        .producer()
-        .wait_for_log(event("lanes_claimed"))
-        .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.spawn_producer().await_event("lanes_claimed").await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// Kafka cannot take them away again.
@@ -162,20 +145,19 @@ async fn partitions_that_are_added_to_the_topic_are_left_alone() {
     bed.topic.grow(3).await;
     pipeline.restart_producer().await;
     pipeline.restart_consumer().await;
-    pipeline.consumer().expect_in_log(event("extra_partitions"));
+    pipeline.consumer().expect_event("extra_partitions");
     // Another member makes the group give out all that there is.
     let mut other = Process::start(&pipeline.config, &["consume"]);
-    other.expect_in_log(event("extra_partitions"));
-    until("the others are assigned", PATIENCE, async || {
+    other.expect_event("extra_partitions");
+    eventually("the others are assigned", async || {
         let told = other.count_in_log(event("extra_partitions"))
             + pipeline.consumer().count_in_log(event("extra_partitions"));
-        (told > 0).then_some(())
+        told > 0
     })
     .await;
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.catch_up_equal(&bed).await;
+    pipeline.succeed(&["setup"]).await;
     other.terminate().await;
     pipeline.terminate().await;
 }
@@ -205,10 +187,7 @@ async fn a_member_replaced_in_an_outage_joins_anew_and_one_replaced_without_stop
         .await;
     bed.stack.start(Server::Kafka).await;
     let _other = bed.topic.join(&group, NAME).await;
-    pipeline
-        .consumer()
-        .wait_for_log(event("group_rejoined"))
-        .await;
+    pipeline.consumer().await_event("group_rejoined").await;
     // The group may be back before it refuses the member.
     pipeline.consumer().recovers(GROUP, 1..=2).await;
     assert_eq!(pipeline.consumer().count_in_log("Timed out"), 0);
@@ -220,9 +199,7 @@ async fn a_member_replaced_in_an_outage_joins_anew_and_one_replaced_without_stop
     assert!(message.contains("HINT:  Another consumer"), "{message}");
     publisher.run("INSERT INTO t VALUES (3)").await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 mod long {
@@ -253,10 +230,7 @@ mod long {
         bank::open(&bed.publisher().await).await;
         let subscriber = bed.subscriber().await;
         let reach = async |sql: &str| {
-            until(sql, PATIENCE, async || {
-                subscriber.holds(sql).await.then_some(())
-            })
-            .await;
+            subscriber.await_true(sql).await;
         };
         reach("SELECT count(DISTINCT member) = 2 FROM walbraid.lanes WHERE state = 'running'")
             .await;

@@ -259,7 +259,7 @@ mod long {
             }
             await_readiness(&mut containers, &[]).await;
             let insert = format!("INSERT INTO t VALUES ({id})");
-            bed.publisher().await.run(&insert).await;
+            bed.run_on_publisher(&insert).await;
             pipeline.catch_up().await;
         }
         bed.assert_equal().await;

@@ -52,7 +52,7 @@ async fn killed_while_a_large_transaction_is_applied() {
         .set("consumer", "memory_bytes", 8 << 20)
         .set("consumer", "lock_timeout_ms", 0);
     let mut pipeline = bed.pipeline_with(&config).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let holder = bed.subscriber().await;
     let middle = ROWS / 2;
     let hold = format!("BEGIN; INSERT INTO t VALUES ({middle})");

@@ -7,22 +7,17 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::SLOT_IN_USE;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 use walbraid_tests::walsender::Walsender;
 
 /// `setup` stops with `code`, and `check` finds the same; the message names `words` and a remedy.
 async fn refused(pipeline: &Pipeline, code: i32, words: &str) {
-    let message = pipeline.run(&["setup"]).await.stops(code);
-    assert!(
-        message.contains(words) && message.contains("HINT:  "),
-        "{message}"
-    );
-    let found = pipeline.run(&["check"]).await.expect(code).stdout;
-    assert!(
-        found.contains(words) && found.contains("HINT:  "),
-        "{found}"
-    );
+    let message = pipeline.fail(code, &["setup"]).await;
+    message.assert_has(&[words, "HINT:  "]);
+    let found = pipeline.exit_with(code, &["check"]).await.stdout;
+    found.assert_has(&[words, "HINT:  "]);
 }
 
 async fn walsenders(publisher: &Session) -> String {
@@ -60,7 +55,7 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     let taken = Walsender::take_all(&bed.publisher_url).await;
     refused(&pipeline, 14, "max_wal_senders").await;
     free(taken, &publisher).await;
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
 
     publisher.run("INSERT INTO t VALUES (1)").await;
     let taken = Walsender::take_all(&bed.publisher_url).await;
@@ -69,10 +64,7 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     pipeline.producer().expect_in_log(waits.clone());
     pipeline.producer().wait_for_log(waits).await;
     drop(taken);
-    pipeline
-        .producer()
-        .wait_for_log(event("lanes_claimed"))
-        .await;
+    pipeline.producer().await_event("lanes_claimed").await;
     pipeline.start_consumer();
     pipeline.catch_up().await;
 
@@ -80,23 +72,20 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     let _taken = Walsender::take_all(&bed.publisher_url).await;
     let frozen = pipeline.producer.take().unwrap();
     frozen.pause();
-    pipeline.start_producer();
-    pipeline.producer().expect(&[SLOT_IN_USE]);
+    pipeline.spawn_producer().expect(&[SLOT_IN_USE]);
     // The old walsender releases the slot before it exits, and a retry can fall in between.
     pipeline.producer().expect_in_log("max_wal_senders");
-    pipeline.producer().wait_for_log(event("slot_in_use")).await;
+    pipeline.producer().await_event("slot_in_use").await;
     frozen.kill().await;
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 async fn free(taken: Vec<Walsender>, publisher: &Session) {
     assert!(!taken.is_empty());
     drop(taken);
-    until("the walsenders are free", PATIENCE, async || {
-        (walsenders(publisher).await == "0").then_some(())
+    eventually("the walsenders are free", async || {
+        walsenders(publisher).await == "0"
     })
     .await;
 }
@@ -112,50 +101,47 @@ async fn a_slot_whose_wal_was_removed_stops_by_name_until_the_stream_is_made_ane
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (0)").await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     let status = format!(
         "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '{}'",
         bed.name
     );
     let mut id = 0;
-    until("the slot is lost", PATIENCE, async || {
+    eventually("the slot is lost", async || {
         id += 1;
         publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
         publisher.run("SELECT pg_switch_wal()").await;
         publisher.run("CHECKPOINT").await;
-        (publisher.value(&status).await == "lost").then_some(())
+        publisher.value(&status).await == "lost"
     })
     .await;
     // Nobody needs to start a producer to learn it.
-    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
+    let message = pipeline.fail(4, &["wait", "--timeout", "60"]).await;
     assert!(message.contains("is lost"), "{message}");
     let reason = pipeline.reason_of("stopped").await;
     assert!(reason.contains("is lost"), "{reason}");
 
-    pipeline.start_producer();
-    let message = pipeline.producer().stops(18).await;
+    let message = pipeline.spawn_producer().stops(18).await;
     for part in [&bed.name, "is lost", "DETAIL:  ", "HINT:  "] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
     pipeline.producer = None;
-    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
+    let message = pipeline.fail(4, &["wait", "--timeout", "60"]).await;
     assert!(message.contains("is lost"), "{message}");
     let reason = pipeline.reason_of("stopped").await;
     assert!(reason.contains("is lost"), "{reason}");
-    let found = pipeline.run(&["check"]).await.expect(18).stdout;
+    let found = pipeline.exit_with(18, &["check"]).await.stdout;
     assert!(found.contains("is lost"), "{found}");
     pipeline.terminate().await;
 
     // The first copy of the new stream brings the rows.
-    pipeline.run(&["teardown"]).await.expect(0);
-    bed.subscriber().await.run("TRUNCATE t").await;
+    pipeline.succeed(&["teardown"]).await;
+    bed.run_on_subscriber("TRUNCATE t").await;
     let mut pipeline = bed.pipeline().await;
     publisher
         .run(&format!("INSERT INTO t VALUES ({id} + 1)"))
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// Every place for an origin that is free on the subscriber but so many.
@@ -193,24 +179,20 @@ async fn a_start_with_too_few_origins_goes_on_with_those_that_there_are() {
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("consumer", "workers", 8);
-    let mut pipeline = bed.set_up(&config).await;
-    pipeline.start_producer();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let mut pipeline = bed.produce_with(&config).await;
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
 
     leave_origins(&subscriber, 0).await;
-    pipeline.start_consumer();
-    let message = pipeline.consumer().stops(39).await;
+    let message = pipeline.spawn_consumer().stops(39).await;
     for part in ["replication origin", "HINT:  "] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
     give_origins_back(&subscriber).await;
 
     leave_origins(&subscriber, 3).await;
-    pipeline.start_consumer();
-    pipeline.consumer().expect_in_log(event("worker_not_added"));
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.spawn_consumer().expect_event("worker_not_added");
+    pipeline.catch_up_equal(&bed).await;
     let workers = format!(
         "SELECT count(*) FROM pg_stat_activity
          WHERE application_name LIKE 'walbraid {} 0 worker %'",

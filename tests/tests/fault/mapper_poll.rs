@@ -2,7 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, until};
 
     /// The transaction of the poll for a hold, while it waits for a lock.
     const BLOCKED_POLL: &str = "
@@ -17,12 +17,12 @@ mod long {
         let bed = Bed::new().await.unwatched("one row is written at a time");
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.pipeline().await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let locker = bed.subscriber().await;
         publisher.run("INSERT INTO t VALUES (0)").await;
         pipeline.catch_up().await;
         let mut id = 0;
-        until("a row overtakes a poll", PATIENCE, async || {
+        eventually("a row overtakes a poll", async || {
             id += 1;
             locker
                 .run("BEGIN; LOCK walbraid.holds_writer IN SHARE MODE")
@@ -40,11 +40,8 @@ mod long {
             })
             .await;
             locker.run("ROLLBACK").await;
-            until("the row arrives", PATIENCE, async || {
-                subscriber.holds(&arrived).await.then_some(())
-            })
-            .await;
-            has_overtaken.then_some(())
+            subscriber.await_true(&arrived).await;
+            has_overtaken
         })
         .await;
         pipeline.terminate().await;

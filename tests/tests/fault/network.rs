@@ -12,8 +12,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn the_network_to_both_servers_breaks_and_stalls() {
-    let bed = Bed::new().await.watched();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::with_tables(bank::SCHEMA).await.watched();
     let to_publisher = Proxy::to_url(&bed.publisher_url).await;
     let to_subscriber = Proxy::to_url(&bed.subscriber_url).await;
     let mut config = bed.config();
@@ -46,8 +45,7 @@ async fn the_network_to_both_servers_breaks_and_stalls() {
         proxy.freeze();
         bank::load(&bed.publisher_url, rand::random(), 2, 50).await;
         proxy.pass(Duration::ZERO);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
     }
     pipeline.producer().recovers(CARRYING, 1..=1).await;
     pipeline.consumer().recovers(LANE, 1..=1).await;
@@ -64,8 +62,7 @@ const WAIT_IN_COMMIT: &str = "
     ALTER TABLE log ENABLE ALWAYS TRIGGER wait";
 
 async fn answer_lost(workers: u32) {
-    let bed = Bed::new().await.watched();
-    bed.both("CREATE TABLE log (n int)").await;
+    let bed = Bed::with_tables("CREATE TABLE log (n int)").await.watched();
     let subscriber = bed.subscriber().await;
     subscriber.run(WAIT_IN_COMMIT).await;
     let proxy = Proxy::to_url(&bed.subscriber_url).await;
@@ -81,7 +78,7 @@ async fn answer_lost(workers: u32) {
     pipeline
         .consumer()
         .expect(&[LANE, CATALOGUE])
-        .expect_in_log(event("lock_query_failed"));
+        .expect_event("lock_query_failed");
     pipeline.catch_up().await;
     subscriber.run("SELECT pg_advisory_lock(7)").await;
     let publisher = bed.publisher().await;
@@ -93,25 +90,18 @@ async fn answer_lost(workers: u32) {
     let waiting = "SELECT count(*) > 0 FROM pg_locks l, pg_database d
          WHERE datname = current_database() AND l.database = d.oid
            AND locktype = 'advisory' AND classid = 0 AND objid = 7 AND NOT granted";
-    until("a COMMIT was sent", PATIENCE, async || {
-        subscriber.holds(waiting).await.then_some(())
-    })
-    .await;
+    subscriber.await_true(waiting).await;
     proxy.freeze();
     subscriber.run("SELECT pg_advisory_unlock(7)").await;
     let committed = "SELECT count(*) > 0 FROM log";
-    until("it is done", PATIENCE, async || {
-        subscriber.holds(committed).await.then_some(())
-    })
-    .await;
+    subscriber.await_true(committed).await;
     proxy.cut();
     pipeline
         .consumer()
         .wait_for_log(event("retry_started").with("applying the lane"))
         .await;
     proxy.pass(Duration::ZERO);
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(LANE, 1..=1).await;
     pipeline.consumer().tells(CATALOGUE, 0..=1);
     pipeline.terminate().await;
@@ -123,8 +113,7 @@ async fn a_commit_whose_answer_is_lost_is_not_applied_twice() {
 }
 
 async fn deliver_commit_late(workers: u32) {
-    let bed = Bed::new().await.watched();
-    bed.both("CREATE TABLE log (n int)").await;
+    let bed = Bed::with_tables("CREATE TABLE log (n int)").await.watched();
     let proxy = Proxy::to_url(&bed.subscriber_url).await;
     let mut config = bed.config();
     config
@@ -147,8 +136,7 @@ async fn deliver_commit_late(workers: u32) {
     pipeline.catch_up().await;
     held.deliver().await;
     publisher.run("INSERT INTO log VALUES (-1)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(LANE, 1..=1).await;
     pipeline.terminate().await;
 }

@@ -6,7 +6,6 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::soak;
 use walbraid_tests::trouble::{LANE, SLOT_IN_USE};
@@ -18,8 +17,7 @@ async fn killed_at_random_moments_under_load() {
     let seed = rand::random();
     eprintln!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let bed = Bed::new().await.watched();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::with_tables(bank::SCHEMA).await.watched();
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
     let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
@@ -88,19 +86,15 @@ async fn frozen_and_awakened(workers: u32) {
             ))
             .await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     zombie.kill().await;
     publisher.run("INSERT INTO log VALUES (100)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_second_producer_does_no_harm() {
-    let bed = Bed::new().await.watched();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::with_tables(bank::SCHEMA).await.watched();
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
     pipeline.catch_up().await;
@@ -111,15 +105,13 @@ async fn a_second_producer_does_no_harm() {
         let url = bed.publisher_url.clone();
         async move { bank::load(&url, 1, 2, 200).await }
     });
-    second.wait_for_log(event("slot_in_use")).await;
-    pipeline.producer.take().unwrap().kill().await;
+    second.await_event("slot_in_use").await;
+    pipeline.kill_producer().await;
     load.await.unwrap();
     if !second.is_running() {
         pipeline.start_producer();
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -141,8 +133,7 @@ async fn killed_in_the_middle_of_a_transaction_of_many_parts() {
         pipeline.restart_producer().await;
         pipeline.restart_consumer().await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(
         bed.subscriber().await.value("SELECT count(*) FROM t").await,
         "150000"
@@ -164,9 +155,7 @@ async fn a_log_that_cannot_be_written_stops_nothing() {
     let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
          WHERE application_name LIKE 'walbraid%' AND datname = current_database()";
     publisher.run(end).await;
-    bed.subscriber().await.run(end).await;
+    bed.run_on_subscriber(end).await;
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }

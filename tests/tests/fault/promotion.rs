@@ -97,12 +97,8 @@ async fn start(bed: &Bed, lanes: u32, order: &str) -> Pipeline {
         .text("lanes", "order", order)
         .text("lanes", "key", "tenant");
     let mut pipeline = bed.not_set_up(&config);
-    pipeline
-        .run(&["setup", "--create-schema=all"])
-        .await
-        .expect(0);
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.succeed(&["setup", "--create-schema=all"]).await;
+    pipeline.start();
     pipeline.producer().expect_in_log("");
     pipeline.consumer().expect_in_log("");
     pipeline.catch_up().await;
@@ -197,7 +193,7 @@ async fn assert_history(publisher: &Session, subscriber: &Session, report: &Valu
     assert_eq!(subscriber.rows(ADDED).await, logged);
     let is_balanced = "SELECT bool_and(balance = (SELECT coalesce(sum(amount), 0) FROM orders o
                                                   WHERE o.tenant = a.tenant)) FROM accounts a";
-    assert!(subscriber.holds(is_balanced).await);
+    subscriber.assert_true(is_balanced).await;
     let inserts = "SELECT string_agg(format('INSERT INTO %I DEFAULT VALUES', tablename), ';')
                    FROM pg_tables WHERE schemaname = 'public' AND tablename <> 'accounts'";
     subscriber.run(&subscriber.value(inserts).await).await;
@@ -234,12 +230,12 @@ async fn lose_publisher(stack: &Stack, lanes: u32, order: &str, is_rough: bool) 
     ));
     moment(Duration::from_millis(random.random_range(3_000..6_000))).await;
     if random.random_bool(0.5) {
-        pipeline.consumer.take().unwrap().kill().await;
+        pipeline.kill_consumer().await;
         moment(Duration::from_millis(random.random_range(0..2_000))).await;
     }
     assert!(clients.try_join_next().is_none(), "a client has failed");
     if is_rough && random.random_bool(0.5) {
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
     }
     stack.kill(Server::Publisher).await;
     clients.join_all().await;

@@ -4,8 +4,8 @@ use walbraid_tests::bank;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::log::event;
 use walbraid_tests::stack::{Server, Stack};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
-use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn the_publisher_crashes_and_comes_back() {
@@ -19,8 +19,7 @@ async fn the_publisher_crashes_and_comes_back() {
         bed.stack.kill(Server::Publisher).await;
         bed.stack.start(Server::Publisher).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=3).await;
     pipeline.terminate().await;
 }
@@ -31,31 +30,29 @@ async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
     let bed = Bed::on(Stack::exclusive().await).await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     let demote = "COPY (SELECT) TO PROGRAM 'touch standby.signal'";
-    bed.publisher().await.run(demote).await;
+    bed.run_on_publisher(demote).await;
     bed.stack.stop(Server::Publisher).await;
     bed.stack.start(Server::Publisher).await;
-    pipeline.start_producer();
-    pipeline.producer().expect(&[CARRYING]);
+    pipeline.spawn_producer().expect(&[CARRYING]);
     pipeline
         .producer()
         .wait_for_log(event("retry_started").with("standby"))
         .await;
     for command in ["check", "setup", "teardown"] {
-        let refused = pipeline.run(&[command]).await.expect(10);
+        let refused = pipeline.exit_with(10, &[command]).await;
         let said = refused.stdout + &refused.stderr;
         let helps = said.contains("or list all hosts there.");
         assert!(helps && !said.contains("walbraid resync --all"), "{said}");
     }
 
     let publisher = bed.publisher().await;
-    assert!(publisher.holds("SELECT pg_promote()").await);
+    publisher.assert_true("SELECT pg_promote()").await;
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=1).await;
     pipeline.terminate().await;
 }
@@ -74,15 +71,14 @@ async fn a_stand_by_that_the_slot_waits_for_is_waited_for() {
     pipeline.producer().wait_for_log(waits).await;
     let stand_by = "stand_by_that_is_away";
     let make = format!("SELECT pg_create_physical_replication_slot('{stand_by}')");
-    bed.publisher().await.run(&make).await;
+    bed.run_on_publisher(&make).await;
     bed.stack.configure_publisher(&[(waits, stand_by)]).await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
     pipeline.producer().wait_for_log(stand_by).await;
     publisher.run(&format!("ALTER SYSTEM RESET {waits}")).await;
     publisher.run("SELECT pg_reload_conf()").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=1).await;
     pipeline.terminate().await;
     let drop = format!("SELECT pg_drop_replication_slot('{stand_by}')");
@@ -91,8 +87,7 @@ async fn a_stand_by_that_the_slot_waits_for_is_waited_for() {
 
 #[tokio::test]
 async fn the_walsender_is_ended_again_and_again() {
-    let bed = Bed::new().await.watched();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::with_tables(bank::SCHEMA).await.watched();
     let mut pipeline = bed.pipeline().await;
     pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
     let publisher = bed.publisher().await;
@@ -112,16 +107,12 @@ async fn the_walsender_is_ended_again_and_again() {
     );
     let mut ended = 0;
     while !load.is_finished() {
-        until("the producer is back", PATIENCE, async || {
-            publisher.holds(&active).await.then_some(())
-        })
-        .await;
+        publisher.await_true(&active).await;
         publisher.run(&end).await;
         ended += 1;
     }
     load.await.unwrap();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=ended).await;
     pipeline.terminate().await;
 }
@@ -145,11 +136,9 @@ async fn a_producer_that_vanished_leaves_its_slot_where_the_publisher_has_no_tim
     pipeline.catch_up().await;
     let vanished = pipeline.producer.take().unwrap();
     vanished.pause();
-    pipeline.start_producer();
-    pipeline.producer().expect(&[SLOT_IN_USE]);
+    pipeline.spawn_producer().expect(&[SLOT_IN_USE]);
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(SLOT_IN_USE, 1..=1).await;
     vanished.kill().await;
     pipeline.terminate().await;
@@ -161,18 +150,14 @@ async fn a_slot_that_is_gone_stops_the_producer_by_name() {
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     let publisher = bed.publisher().await;
     publisher.until_free(&bed.name).await;
     publisher
         .run(&format!("SELECT pg_drop_replication_slot('{}')", bed.name))
         .await;
-    pipeline.start_producer();
-    let message = pipeline.producer().stops(17).await;
-    assert!(
-        message.contains(&bed.name) && message.contains("HINT:  "),
-        "{message}"
-    );
+    let message = pipeline.spawn_producer().stops(17).await;
+    message.assert_has(&[&bed.name, "HINT:  "]);
     // Made anew by somebody else, it starts at another place: a gap that must not be stepped over.
     publisher.run("INSERT INTO t VALUES (1)").await;
     let make = format!(
@@ -180,16 +165,12 @@ async fn a_slot_that_is_gone_stops_the_producer_by_name() {
         bed.name
     );
     publisher.run(&make).await;
-    pipeline.start_producer();
-    let message = pipeline.producer().stops(32).await;
-    assert!(
-        message.contains(&bed.name) && message.contains("DETAIL:  "),
-        "{message}"
-    );
+    let message = pipeline.spawn_producer().stops(32).await;
+    message.assert_has(&[&bed.name, "DETAIL:  "]);
     // The refused producer wrote no claim, so the consumer keeps running and reports the error.
-    let message = pipeline.run(&["wait", "--timeout", "2"]).await.stops(4);
+    let message = pipeline.fail(4, &["wait", "--timeout", "2"]).await;
     assert!(message.contains("slot-ahead-of-log"), "{message}");
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
 }
 
 /// From 18 on the walsender only warns of it, and leaves the tables out.
@@ -213,14 +194,13 @@ async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
     for part in [PUBLICATION, "walbraid resync --all"] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
-    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
+    let message = pipeline.fail(4, &["wait", "--timeout", "60"]).await;
     assert!(message.contains(PUBLICATION), "{message}");
     // Created again it is there, but not for the row that was written without it.
     publisher
         .run(&format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES"))
         .await;
-    pipeline.start_producer();
-    let message = pipeline.producer().stops(15).await;
+    let message = pipeline.spawn_producer().stops(15).await;
     let parts = [
         PUBLICATION,
         "DETAIL:  The publication exists now",
@@ -241,10 +221,7 @@ async fn a_publication_that_is_renamed_goes_on_under_its_new_name() {
     // No update that the walsender hears tells of the newest row.
     config.set("producer", "status_interval_ms", 60_000);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline
-        .producer()
-        .wait_for_log(event("lanes_claimed"))
-        .await;
+    pipeline.producer().await_event("lanes_claimed").await;
     let publisher = bed.publisher().await;
     for id in 0..20 {
         publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
@@ -270,7 +247,7 @@ async fn a_publication_that_is_newer_than_the_wal_that_is_read_is_added_once_tha
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
     publisher.run("CREATE PUBLICATION newer FOR TABLE t").await;
@@ -279,25 +256,18 @@ async fn a_publication_that_is_newer_than_the_wal_that_is_read_is_added_once_tha
     config.text("publisher", "publication", &format!("{PUBLICATION},newer"));
     let both = bed.write(&config, "both");
     pipeline.config.clone_from(&both);
-    pipeline.start_producer();
-    let message = pipeline.producer().stops(15).await;
+    let message = pipeline.spawn_producer().stops(15).await;
     let hint = "run with the previous list until";
     assert!(message.contains(hint), "{message}");
 
     pipeline.config = former;
-    pipeline.start_producer();
-    pipeline
-        .producer()
-        .wait_for_log(event("lanes_claimed"))
-        .await;
+    pipeline.spawn_producer().await_event("lanes_claimed").await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     pipeline.config = both;
     pipeline.start_producer();
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// As it is by an ALTER TABLE that takes long, or that was prepared.
@@ -309,12 +279,10 @@ async fn a_published_table_that_is_locked_keeps_no_producer_from_starting_and_is
     let mut pipeline = bed.set_up(&bed.config()).await;
     let holder = bed.publisher().await;
     holder.run("BEGIN; ALTER TABLE locked ADD v int").await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    let publisher = bed.publisher().await;
-    publisher.run("INSERT INTO t VALUES (1)").await;
+    pipeline.start();
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
-    let checked = pipeline.run(&["check"]).await.expect(42).stdout;
+    let checked = pipeline.exit_with(42, &["check"]).await.stdout;
     assert!(checked.contains("pg_locks"), "{checked}");
     holder.run("ROLLBACK").await;
     bed.assert_equal().await;

@@ -31,8 +31,7 @@ async fn a_new_table_waits_for_the_registry() {
         .await;
     publisher.run("INSERT INTO a VALUES (2)").await;
     bed.stack.start(Server::Registry).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 1..=1).await;
     pipeline.terminate().await;
 }
@@ -55,8 +54,7 @@ async fn a_consumer_that_knows_no_schema_waits_for_the_registry() {
         .wait_for_log(event("retry_started").with("egistry"))
         .await;
     bed.stack.start(Server::Registry).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(SCHEMA, 1..=1).await;
     pipeline.terminate().await;
 }
@@ -73,7 +71,7 @@ async fn a_producer_that_writes_nothing_while_the_publisher_goes_on_is_told() {
     pipeline.catch_up().await;
     pipeline.producer().expect(&[CARRYING]);
     registry.refuse("POST", "/subjects/", 500);
-    bed.publisher().await.run("INSERT INTO a VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO a VALUES (1)").await;
     registry.refused(1).await;
     let reason = pipeline.reason_of("retrying").await;
     assert!(reason.contains("has written nothing for"), "{reason}");
@@ -110,8 +108,7 @@ async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run()
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO a VALUES (1)").await;
     let written = publisher.value("SELECT pg_current_wal_lsn()").await;
-    pipeline.start_producer();
-    pipeline.producer().expect(&[CARRYING]);
+    pipeline.spawn_producer().expect(&[CARRYING]);
     registry.refused(TRIES).await;
     registry.pass();
     pipeline.producer().recovers(CARRYING, 1..=1).await;
@@ -119,8 +116,7 @@ async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run()
     bed.until_confirmed(&written).await;
 
     registry.refuse("GET", "/schemas/", 500);
-    pipeline.start_consumer();
-    pipeline.consumer().expect(&[SCHEMA]);
+    pipeline.spawn_consumer().expect(&[SCHEMA]);
     registry.refused(TRIES).await;
     registry.pass();
     pipeline.catch_up().await;
@@ -131,8 +127,7 @@ async fn a_registry_that_answers_5xx_is_waited_for_at_the_start_and_in_mid_run()
     registry.refused(TRIES).await;
     publisher.run("INSERT INTO a VALUES (2)").await;
     registry.pass();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.producer().recovers(CARRYING, 2..=2).await;
     pipeline.terminate().await;
 }
@@ -169,9 +164,7 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     config.text("registry", "url", &addresses);
     let mut pipeline = bed.pipeline_with(&config).await;
     // Said once for each subject, when it is made.
-    pipeline
-        .producer()
-        .expect_in_log(event("compatibility_not_set"));
+    pipeline.producer().expect_event("compatibility_not_set");
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1, 1)").await;
     pipeline.catch_up().await;
@@ -184,17 +177,16 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     for part in [&subject, "409", "DETAIL:  ", "HINT:  "] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
-    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
+    let message = pipeline.fail(4, &["wait", "--timeout", "60"]).await;
     assert!(message.contains(&subject), "{message}");
     let reason = pipeline.reason_of("stopped").await;
     assert!(reason.contains(&subject), "{reason}");
 
     set_compatibility(&bed.stack.addresses.registry_url, &subject, "NONE").await;
-    pipeline.start_producer();
     pipeline
-        .producer()
-        .expect_in_log(event("compatibility_not_set"))
-        .wait_for_log(event("lanes_claimed"))
+        .spawn_producer()
+        .expect_event("compatibility_not_set")
+        .await_event("lanes_claimed")
         .await;
     pipeline.catch_up().await;
 
@@ -206,14 +198,8 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
         assert!(message.contains(part), "{part} is not in: {message}");
     }
     registry.pass();
-    pipeline.start_producer();
-    pipeline
-        .producer()
-        .wait_for_log(event("lanes_claimed"))
-        .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.spawn_producer().await_event("lanes_claimed").await;
+    pipeline.finish_equal(&bed).await;
 }
 
 mod long {
@@ -238,9 +224,7 @@ mod long {
         set_compatibility(url, &format!("{}.public.t", bed.topic.name), "BACKWARD").await;
         publisher.run("ALTER TABLE t ALTER v TYPE text").await;
         publisher.run("INSERT INTO t VALUES (2, 'two')").await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 
     #[tokio::test]
@@ -271,8 +255,7 @@ mod long {
         pipeline.terminate().await;
 
         registry.refuse("POST", ".public.t39/", 403);
-        pipeline.start_producer();
-        pipeline.producer().expect(&[CARRYING]);
+        pipeline.spawn_producer().expect(&[CARRYING]);
         publish().await;
         registry.answer("POST", ".public.t39/", 200, r#"{"id":0}"#.to_owned());
         registry.refused(1).await;
@@ -280,8 +263,6 @@ mod long {
         pipeline.producer().recovers(CARRYING, 1..=1).await;
         publish().await;
         pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }

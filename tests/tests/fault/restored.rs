@@ -29,7 +29,7 @@ impl Snapshot {
         configure(&mut config);
         let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.producer().expect(&[CARRYING]);
-        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+        bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
         pipeline.catch_up().await;
         let data = PathBuf::from(bed.publisher().await.value("SHOW data_directory").await);
         bed.stack.stop(Server::Publisher).await;
@@ -52,9 +52,7 @@ impl Snapshot {
 
     async fn insert(&self, id: u32) {
         self.bed
-            .publisher()
-            .await
-            .run(&format!("INSERT INTO t VALUES ({id})"))
+            .run_on_publisher(&format!("INSERT INTO t VALUES ({id})"))
             .await;
     }
 
@@ -65,7 +63,7 @@ impl Snapshot {
              CREATE MATERIALIZED VIEW padding AS SELECT generate_series(1, {rows});
              DROP MATERIALIZED VIEW padding"
         );
-        self.bed.publisher().await.run(&sql).await;
+        self.bed.run_on_publisher(&sql).await;
     }
 
     /// Lets heartbeats pass the snapshot.
@@ -94,9 +92,7 @@ impl Snapshot {
     }
 
     async fn assert_equal(&mut self) {
-        self.pipeline.catch_up().await;
-        self.bed.assert_equal().await;
-        self.pipeline.terminate().await;
+        self.pipeline.finish_equal(&self.bed).await;
     }
 }
 
@@ -104,14 +100,13 @@ impl Snapshot {
 async fn transactions_in_wal_that_old_heartbeats_covered_are_applied() {
     let mut test = Snapshot::take().await;
     test.advance().await;
-    test.pipeline.producer.take().unwrap().terminate().await;
+    test.pipeline.terminate_producer().await;
     test.restore(false).await;
     test.insert(2).await;
     // The position of the old heartbeats does not satisfy `wait`.
     test.pipeline
-        .run(&["wait", "--timeout", "1"])
-        .await
-        .expect(3);
+        .exit_with(3, &["wait", "--timeout", "1"])
+        .await;
     test.pad(40_000).await;
     test.insert(3).await;
     test.pipeline.start_producer();
@@ -124,8 +119,7 @@ async fn a_failover_that_discards_only_heartbeats_needs_no_new_copy() {
     test.advance().await;
     test.restore(true).await;
     test.insert(2).await;
-    test.pipeline.catch_up().await;
-    test.bed.assert_equal().await;
+    test.pipeline.catch_up_equal(&test.bed).await;
 
     // Once the topic is on the new timeline, a producer does not need its history.
     let publisher = test.bed.publisher().await;
@@ -156,7 +150,7 @@ mod long {
         })
         .await;
         test.advance().await;
-        test.pipeline.producer.take().unwrap().terminate().await;
+        test.pipeline.terminate_producer().await;
         test.restore(promote).await;
         let publisher = test.bed.publisher().await;
         for _ in 0..20 {
@@ -183,10 +177,7 @@ mod long {
         test.pipeline.start_consumer();
         let message = test.pipeline.consumer().stops(28).await;
         assert!(message.contains("without a new timeline"), "{message}");
-        test.pipeline
-            .run(&["resync", "--all", "--yes"])
-            .await
-            .expect(0);
+        test.pipeline.succeed(&["resync", "--all", "--yes"]).await;
         test.pipeline.start_consumer();
         test.assert_equal().await;
     }
@@ -199,11 +190,7 @@ mod long {
         test.insert(2).await;
         let message = test.pipeline.producer().stops(30).await;
         assert!(message.contains("pg_switch_wal"), "{message}");
-        test.bed
-            .publisher()
-            .await
-            .run("SELECT pg_switch_wal()")
-            .await;
+        test.bed.run_on_publisher("SELECT pg_switch_wal()").await;
         test.insert(3).await;
         test.pipeline.start_producer();
         test.assert_equal().await;
@@ -214,7 +201,7 @@ mod long {
         let mut test = Snapshot::take().await;
         test.insert(9).await;
         test.advance().await;
-        test.pipeline.producer.take().unwrap().terminate().await;
+        test.pipeline.terminate_producer().await;
         test.restore(false).await;
         test.pad(100).await;
         test.insert(2).await;
@@ -225,10 +212,7 @@ mod long {
         test.pipeline.start_consumer();
         let message = test.pipeline.consumer().stops(28).await;
         assert!(message.contains("restored"), "{message}");
-        test.pipeline
-            .run(&["resync", "--all", "--yes"])
-            .await
-            .expect(0);
+        test.pipeline.succeed(&["resync", "--all", "--yes"]).await;
         test.pipeline.start_consumer();
         test.assert_equal().await;
     }
@@ -241,12 +225,8 @@ mod long {
         test.pipeline.terminate().await;
         test.restore(true).await;
         test.insert(2).await;
-        test.pipeline
-            .run(&["resync", "--all", "--yes"])
-            .await
-            .expect(0);
-        test.pipeline.start_producer();
-        test.pipeline.start_consumer();
+        test.pipeline.succeed(&["resync", "--all", "--yes"]).await;
+        test.pipeline.start();
         test.pipeline.catch_up().await;
         test.insert(3).await;
         test.assert_equal().await;

@@ -16,9 +16,8 @@ async fn bed() -> Bed {
 }
 
 async fn replicates(bed: &Bed, pipeline: &Pipeline) {
-    bed.publisher().await.run(INSERT).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    bed.run_on_publisher(INSERT).await;
+    pipeline.catch_up_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -32,16 +31,15 @@ async fn every_command_logs_in_with_a_token_command() {
     kafka.service.write("token", TOKEN);
     let mut pipeline = bed.pipeline_with(&config).await;
     replicates(&bed, &pipeline).await;
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
     pipeline.reason_of("running").await;
     pipeline.terminate().await;
     let failing = format!("kafka.{COMMAND}=exit 3");
     let message = pipeline
-        .run(&["consume", "--set", &failing])
-        .await
-        .stops(KAFKA_AUTHORIZATION);
+        .fail(KAFKA_AUTHORIZATION, &["consume", "--set", &failing])
+        .await;
     assert!(message.contains("token command failed"), "{message}");
-    let removed = pipeline.run(&["teardown"]).await.expect(0).stdout;
+    let removed = pipeline.succeed(&["teardown"]).await.stdout;
     assert!(removed.contains("removed topic"), "{removed}");
 }
 
@@ -51,7 +49,6 @@ mod long {
     use serde_json::json;
     use walbraid_tests::service::Service;
     use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LANE, LOG};
-    use walbraid_tests::wait::{PATIENCE, until};
 
     use super::*;
 
@@ -74,8 +71,7 @@ mod long {
         kafka.allow("alice", "group", "*", "READ").await;
         kafka.configure(&mut config, "alice");
         config.write(&pipeline.config);
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         expect_outage(&mut pipeline);
         replicates(&bed, &pipeline).await;
         kafka
@@ -91,7 +87,7 @@ mod long {
             .wait_for_log("authentication failed")
             .await;
         for command in ["produce", "consume"] {
-            pipeline.run(&[command]).await.expect(KAFKA_AUTHORIZATION);
+            pipeline.exit_with(KAFKA_AUTHORIZATION, &[command]).await;
         }
         kafka.service.write("alice", "rotated");
         replicates(&bed, &pipeline).await;
@@ -125,15 +121,9 @@ mod long {
         let tokens = provider.call(json!(["tokens"])).await.as_u64();
         kafka.freeze_leader(&bed.topic.name).await;
         let frozen = Instant::now();
-        bed.publisher().await.run(INSERT).await;
+        bed.run_on_publisher(INSERT).await;
         let subscriber = bed.subscriber().await;
-        until("the row arrives", PATIENCE, async || {
-            subscriber
-                .holds("SELECT count(*) = 2 FROM t")
-                .await
-                .then_some(())
-        })
-        .await;
+        subscriber.await_true("SELECT count(*) = 2 FROM t").await;
         eprintln!(
             "the hung leader stalled the stream for {:.1?}",
             frozen.elapsed()

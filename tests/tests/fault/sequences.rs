@@ -28,7 +28,7 @@ mod long {
                 .await
                 .unwatched("the subscriber takes writes of its own");
             bed.both(SCHEMA).await;
-            bed.publisher().await.run(WRITE).await;
+            bed.run_on_publisher(WRITE).await;
             let mut config = bed.config();
             config
                 .set("kafka", "partitions", partitions)
@@ -48,8 +48,8 @@ mod long {
             for writer in load {
                 writer.await.unwrap();
             }
-            pipeline.producer.take().unwrap().kill().await;
-            pipeline.consumer.take().unwrap().kill().await;
+            pipeline.kill_producer().await;
+            pipeline.kill_consumer().await;
 
             // A gap in the rows must not hide a sequence that lags.
             let is_ahead = "SELECT nextval('orders_id_seq') > (SELECT max(id) FROM orders)

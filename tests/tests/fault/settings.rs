@@ -3,6 +3,7 @@
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::run;
 use walbraid_tests::session::with_database;
+use walbraid_tests::text::AssertText;
 
 #[tokio::test]
 async fn commands_name_what_is_wrong_by_their_exit_code_and_what_helps() {
@@ -115,10 +116,10 @@ async fn a_database_that_is_not_there_is_not_waited_for() {
         ("consume", "subscriber", &bed.subscriber_url),
     ] {
         let set = format!("{side}.url={}", with_database(url, "not_there"));
-        let outcome = pipeline.run(&[command, "--set", &set]).await.expect(2);
-        for words in [side, "\"not_there\"", "HINT:  "] {
-            assert!(outcome.stderr.contains(words), "{}", outcome.stderr);
-        }
+        let outcome = pipeline.exit_with(2, &[command, "--set", &set]).await;
+        outcome
+            .stderr
+            .assert_has(&[side, "\"not_there\"", "HINT:  "]);
     }
 }
 
@@ -136,7 +137,7 @@ async fn names_that_a_stream_was_not_set_up_with_are_told_with_both_and_what_hel
             bed.name
         );
         let set = format!("{key}=another");
-        let message = pipeline.run(&["setup", "--set", &set]).await.stops(2);
+        let message = pipeline.fail(2, &["setup", "--set", &set]).await;
         for part in [
             &words,
             "HINT:  Restore the previous setting",
@@ -144,7 +145,7 @@ async fn names_that_a_stream_was_not_set_up_with_are_told_with_both_and_what_hel
         ] {
             assert!(message.contains(part), "{part} is not in: {message}");
         }
-        let checked = pipeline.run(&["check", "--set", &set]).await.expect(2);
+        let checked = pipeline.exit_with(2, &["check", "--set", &set]).await;
         assert_eq!(checked.stdout.matches(&words).count(), 1);
         assert!(
             checked.stdout.contains("1 error, "),
@@ -153,7 +154,7 @@ async fn names_that_a_stream_was_not_set_up_with_are_told_with_both_and_what_hel
         );
     }
     let set = "kafka.topic=another";
-    pipeline.run(&["consume", "--set", set]).await.stops(2);
+    pipeline.fail(2, &["consume", "--set", set]).await;
     assert_eq!(
         bed.publisher()
             .await

@@ -5,10 +5,9 @@ mod long {
 
     use serde_json::Value;
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::log::event;
     use walbraid_tests::process::{Process, await_route};
     use walbraid_tests::stack::Stack;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, moment, until};
 
     /// Waits until the stage is more than 5 s behind and fails `--strict`, and returns the report.
     async fn await_lag(pipeline: &Pipeline, stage: &str) -> Value {
@@ -44,20 +43,17 @@ mod long {
         // The producer reports a watermark once it has passed its first sample.
         let has_watermark = "SELECT EXISTS (SELECT FROM pg_locks
                              WHERE locktype = 'advisory' AND objid::int8 > 1700000000)";
-        until("the watermark", PATIENCE, async || {
-            publisher.holds(has_watermark).await.then_some(())
-        })
-        .await;
+        publisher.await_true(has_watermark).await;
         let set = format!("ALTER SYSTEM SET {SETTING} = absent");
         publisher.run(&set).await;
         publisher.run("SELECT pg_reload_conf()").await;
 
-        until("the metric shows the lag", PATIENCE, async || {
+        eventually("the metric shows the lag", async || {
             publisher.run("INSERT INTO t DEFAULT VALUES").await;
             let text = await_route(pipeline.producer(), "/metrics", 200).await;
             let (_, rest) = text.split_once("\nwalbraid_producer_lag_seconds{").unwrap();
             let seconds = rest.split_whitespace().nth(1).unwrap();
-            (seconds.parse::<u64>().unwrap() >= 6).then_some(())
+            seconds.parse::<u64>().unwrap() >= 6
         })
         .await;
         let report = await_lag(&pipeline, "producer").await;
@@ -73,7 +69,7 @@ mod long {
             .await;
         publisher.run("SELECT pg_reload_conf()").await;
         pipeline.catch_up().await;
-        pipeline.run(&["status", "--strict"]).await.expect(0);
+        pipeline.succeed(&["status", "--strict"]).await;
         bed.assert_equal().await;
         pipeline.terminate().await;
         publisher
@@ -99,7 +95,7 @@ mod long {
 
         pipeline.consumer().pause();
         exporter.pause();
-        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+        bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
         await_lag(&pipeline, "consumer").await;
         let problems = await_lag(&pipeline, "export").await["problems"].to_string();
         assert!(problems.contains("the export is "), "{problems}");
@@ -109,7 +105,7 @@ mod long {
 
         let start = |command| Process::start(&pipeline.config, &[command]);
         let mut standbys = ["produce", "consume", "export"].map(start);
-        standbys[0].expect_in_log(event("slot_in_use"));
+        standbys[0].expect_event("slot_in_use");
         for standby in &standbys {
             await_route(standby, "/ready", 200).await;
         }
@@ -139,7 +135,7 @@ mod long {
         write_wal(5).await;
         let before = bed.topic.written(4).await;
         write_wal(8).await;
-        pipeline.run(&["status", "--strict"]).await.expect(0);
+        pipeline.succeed(&["status", "--strict"]).await;
         // One heartbeat a second would add 32 records.
         let added = bed.topic.written(4).await - before;
         assert!(added <= 8, "the idle stream wrote {added} records");

@@ -1,17 +1,15 @@
 //! Definite failures: one message in PostgreSQL's form, an exit code of their own, nothing lost.
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, run};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
+use walbraid_tests::wait::eventually;
 
 #[tokio::test]
 async fn a_row_that_the_subscriber_refuses_stops_at_its_transaction() {
     let bed = Bed::new().await.without(&["consumer.on_error"]).watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
-    bed.subscriber()
-        .await
-        .run("ALTER TABLE t ADD CONSTRAINT v_is_small CHECK (v < 10)")
+    bed.run_on_subscriber("ALTER TABLE t ADD CONSTRAINT v_is_small CHECK (v < 10)")
         .await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     pipeline.start_producer();
@@ -22,8 +20,7 @@ async fn a_row_that_the_subscriber_refuses_stops_at_its_transaction() {
             .await;
     }
     // All of them in one unit: what is before the refused one commits all the same.
-    pipeline.start_consumer();
-    let message = pipeline.consumer().stops(27).await;
+    let message = pipeline.spawn_consumer().stops(27).await;
     for word in [
         "v_is_small",
         "\"t\"",
@@ -35,19 +32,17 @@ async fn a_row_that_the_subscriber_refuses_stops_at_its_transaction() {
     }
     let subscriber = bed.subscriber().await;
     assert_eq!(subscriber.value("SELECT max(id) FROM t").await, "9");
-    let stopped = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
+    let stopped = pipeline.fail(4, &["wait", "--timeout", "60"]).await;
     assert!(stopped.contains("v_is_small"), "{stopped}");
     // The stop says more than the clock.
-    pipeline.run(&["wait", "--timeout", "60"]).await.expect(4);
+    pipeline.exit_with(4, &["wait", "--timeout", "60"]).await;
 
     subscriber
         .run("ALTER TABLE t DROP CONSTRAINT v_is_small")
         .await;
     pipeline.start_consumer();
     // Not waited for the consumer to be there: the old stop does not end the wait.
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -56,13 +51,10 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
         .await
         .without(&["consumer.on_error", "snapshot.mode"])
         .watched();
-    bed.publisher()
-        .await
-        .run("CREATE TABLE t (id int PRIMARY KEY, v int)")
+    bed.run_on_publisher("CREATE TABLE t (id int PRIMARY KEY, v int)")
         .await;
     let mut pipeline = bed.pipeline().await;
-    let publisher = bed.publisher().await;
-    publisher.run("INSERT INTO t VALUES (1, 1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1, 1)").await;
     let message = pipeline.consumer().stops(26).await;
     assert!(
         message.contains("\"public\".\"t\""),
@@ -71,14 +63,13 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
     let hint = "Run `walbraid schema apply`";
     let told = pipeline.lane().await["hint"].to_string();
     assert!(told.contains(hint), "{told}");
-    let status = pipeline.run(&["status"]).await.expect(0).stdout;
+    let status = pipeline.succeed(&["status"]).await.stdout;
     assert!(status.contains(&format!("HINT:  {hint}")), "{status}");
-    let stopped = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
+    let stopped = pipeline.fail(4, &["wait", "--timeout", "60"]).await;
     assert!(stopped.contains(&format!("HINT:  {hint}")), "{stopped}");
     let subscriber = bed.subscriber().await;
     subscriber.run("CREATE TABLE t (id int PRIMARY KEY)").await;
-    pipeline.start_consumer();
-    let message = pipeline.consumer().stops(26).await;
+    let message = pipeline.spawn_consumer().stops(26).await;
     assert!(
         message.contains("\"v\""),
         "the column is not named: {message}"
@@ -86,11 +77,8 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
     // What is in the log no publication takes back.
     assert!(message.contains("add the columns"), "{message}");
     subscriber.run("ALTER TABLE t ADD v int").await;
-    pipeline.start_consumer();
-    pipeline.consumer().wait_for_log(event("lane_taken")).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.spawn_consumer().await_event("lane_taken").await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// Whoever makes what is missing has an empty table, or a column without its values.
@@ -124,9 +112,7 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
         ),
     ] {
         // A table is marked until the subscriber has repeated the DDL.
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_event("table_out_of_sync");
         publisher.run(rename).await;
         publisher
             .run(&format!(
@@ -135,13 +121,9 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
             .await;
         let message = pipeline.consumer().stops(26).await;
         assert!(message.contains(hint), "{message}");
-        bed.subscriber().await.run(rename).await;
-        pipeline.start_consumer();
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        bed.run_on_subscriber(rename).await;
+        pipeline.spawn_consumer().expect_event("table_out_of_sync");
+        pipeline.catch_up_equal(&bed).await;
     }
     pipeline.terminate().await;
 }
@@ -169,42 +151,31 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
         .await;
     publisher.run("UPDATE t SET v = 2 WHERE id = 4").await;
     pipeline.catch_up().await;
-    assert_eq!(
-        subscriber
-            .value("SELECT string_agg(id || ':' || v, ',' ORDER BY id) FROM t")
-            .await,
-        "1:0,4:2,5:0"
-    );
+    subscriber
+        .assert_value(
+            "SELECT string_agg(id || ':' || v, ',' ORDER BY id) FROM t",
+            "1:0,4:2,5:0",
+        )
+        .await;
     for conflict in ["conflict=update_missing", "conflict=delete_missing"] {
         assert_eq!(pipeline.consumer().count_in_log(conflict), 1, "{conflict}");
     }
 
     config.text("consumer", "on_missing", "error");
     let config = bed.write(&config, "strict");
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     pipeline.config = config;
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.spawn_consumer().expect_event("table_out_of_sync");
     publisher
         .run("BEGIN; UPDATE t SET v = 9 WHERE id = 1; UPDATE t SET v = 9 WHERE id = 2; COMMIT")
         .await;
     let message = pipeline.consumer().stops(40).await;
-    assert!(
-        message.contains("\"public.t\"") && message.contains("HINT:  "),
-        "{message}"
-    );
+    message.assert_has(&["\"public.t\"", "HINT:  "]);
     assert_eq!(subscriber.value("SELECT v FROM t WHERE id = 1").await, "0");
     subscriber.run("INSERT INTO t VALUES (2, 0)").await;
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
-    pipeline.consumer().wait_for_log(event("lane_taken")).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.spawn_consumer().expect_event("table_out_of_sync");
+    pipeline.consumer().await_event("lane_taken").await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -235,7 +206,7 @@ async fn a_slot_of_another_plugin_is_refused() {
         "SELECT pg_create_logical_replication_slot('{}', 'test_decoding')",
         bed.name
     );
-    bed.publisher().await.run(&make).await;
+    bed.run_on_publisher(&make).await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(19);
 }
@@ -264,7 +235,7 @@ async fn a_log_whose_beginning_is_gone_stops_by_name() {
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     let publisher = bed.publisher().await;
     for id in 0..10 {
         publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
@@ -273,12 +244,8 @@ async fn a_log_whose_beginning_is_gone_stops_by_name() {
     bed.until_confirmed(&written).await;
     let end = bed.topic.end_after(10).await;
     bed.topic.delete_before(end - 3).await;
-    pipeline.start_consumer();
-    let message = pipeline.consumer().stops(34).await;
-    assert!(
-        message.contains("offset") && message.contains("HINT:  "),
-        "{message}"
-    );
+    let message = pipeline.spawn_consumer().stops(34).await;
+    message.assert_has(&["offset", "HINT:  "]);
     assert_eq!(
         bed.subscriber().await.value("SELECT count(*) FROM t").await,
         "0"
@@ -300,8 +267,8 @@ async fn setup_waits_for_the_end_of_a_run_that_was_killed_while_it_made_the_slot
         "SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{}' AND active",
         bed.name
     );
-    until("the slot is being made", PATIENCE, async || {
-        (publisher.value(&held).await == "1").then_some(())
+    eventually("the slot is being made", async || {
+        publisher.value(&held).await == "1"
     })
     .await;
     killed.kill().await;
@@ -313,9 +280,7 @@ async fn setup_waits_for_the_end_of_a_run_that_was_killed_while_it_made_the_slot
     open.run("ROLLBACK").await;
     let mut pipeline = bed.pipeline().await;
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -323,30 +288,22 @@ async fn a_topic_that_was_made_anew_stops_both_sides_and_setup_says_what_helps()
     let bed = Bed::new().await.watched();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (2)").await;
     let lsn = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
     bed.until_confirmed(&lsn).await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     bed.topic.delete().await;
     bed.topic.create(1).await;
 
-    pipeline.start_consumer();
-    let message = pipeline.consumer().stops(34).await;
-    assert!(
-        message.contains(&bed.name) && message.contains("resync --all"),
-        "{message}"
-    );
-    pipeline.run(&["produce"]).await.expect(37);
-    let outcome = pipeline.run(&["setup"]).await.expect(34);
-    assert!(
-        outcome.stderr.contains("resync --all"),
-        "{}",
-        outcome.stderr
-    );
+    let message = pipeline.spawn_consumer().stops(34).await;
+    message.assert_has(&[&bed.name, "resync --all"]);
+    pipeline.exit_with(37, &["produce"]).await;
+    let outcome = pipeline.exit_with(34, &["setup"]).await;
+    outcome.stderr.assert_has(&["resync --all"]);
     pipeline.consumer = None;
     pipeline.terminate().await;
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
-use walbraid_tests::wait::{PATIENCE, moment, until};
+use walbraid_tests::wait::{eventually, moment};
 
 /// Rows of a savepoint, and savepoints of a block of work.
 const ROWS: u32 = 400;
@@ -60,8 +60,8 @@ async fn sent_in_blocks(bed: &Bed, transactions: i64, work: impl Future<Output =
     let sent = async || publisher.value(&sql).await.parse::<i64>().unwrap();
     let before = sent().await;
     work.await;
-    until("transactions come in blocks", PATIENCE, async || {
-        (sent().await >= before + transactions).then_some(())
+    eventually("transactions come in blocks", async || {
+        sent().await >= before + transactions
     })
     .await;
 }
@@ -99,8 +99,7 @@ async fn interleaved(bed: &Bed, pipeline: &mut Pipeline) {
     restart_producer(pipeline).await;
     pipeline.restart_consumer().await;
     publisher.run(&format!("COMMIT PREPARED {gid}")).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -112,7 +111,7 @@ async fn streamed_transactions_over_kills_before_their_commit_and_while_they_are
         "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
         bed.name
     );
-    bed.publisher().await.run(&small).await;
+    bed.run_on_publisher(&small).await;
     let mut config = bed.config();
     config
         .set("publisher", "two_phase", true)
@@ -135,8 +134,7 @@ async fn streamed_transactions_over_kills_before_their_commit_and_while_they_are
             pipeline.restart_consumer().await;
         }
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let rows = bed.subscriber().await.value("SELECT count(*) FROM t").await;
     // Of three savepoints one is rolled back, half of another, and none of the third.
     let block = SAVEPOINTS / 2 * ROWS;

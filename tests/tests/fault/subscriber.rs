@@ -11,7 +11,7 @@ use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CATALOGUE, LANE, TARGET};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 #[tokio::test]
 async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
@@ -45,15 +45,14 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
     });
     let mut taken_back = 0;
     for config in [pipeline.config.clone(), eight] {
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         pipeline.config = config;
-        pipeline.start_consumer();
         pipeline
-            .consumer()
+            .spawn_consumer()
             .expect(&[LANE, CATALOGUE])
-            .expect_in_log(event("lock_query_failed"));
+            .expect_event("lock_query_failed");
         for number in 1..=CRASHES / 2 {
-            pipeline.consumer().wait_for_log(event("lane_taken")).await;
+            pipeline.consumer().await_event("lane_taken").await;
             let there = crash(&bed, None).await;
             let position = taken_at(pipeline.consumer(), 1 + number).await;
             taken_back += usize::from(is_before(&bed, &position, &there).await);
@@ -69,11 +68,10 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
         let frozen = pipeline.consumer.take().unwrap();
         let there = crash(&bed, Some(&frozen)).await;
         frozen.kill().await;
-        pipeline.start_consumer();
         pipeline
-            .consumer()
+            .spawn_consumer()
             .expect(&[LANE, CATALOGUE])
-            .expect_in_log(event("lock_query_failed"));
+            .expect_event("lock_query_failed");
         let position = taken_at(pipeline.consumer(), 1).await;
         taken_back += usize::from(is_before(&bed, &position, &there).await);
     }
@@ -87,11 +85,10 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
     enough.store(true, Ordering::Relaxed);
     load.await.unwrap();
     pipeline.consumer().expect(&[LANE, CATALOGUE]);
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     zombie.kill().await;
     assert!(taken_back > 0, "no crash took anything back");
-    bed.subscriber().await.run("ALTER SYSTEM RESET ALL").await;
+    bed.run_on_subscriber("ALTER SYSTEM RESET ALL").await;
     pipeline.terminate().await;
 }
 
@@ -101,9 +98,9 @@ async fn crash(bed: &Bed, frozen: Option<&Process>) -> String {
     let subscriber = bed.subscriber().await;
     let applied = "SELECT count(*) FROM transfer";
     let before: u64 = subscriber.value(applied).await.parse().unwrap();
-    until("the subscriber moves on", PATIENCE, async || {
+    eventually("the subscriber moves on", async || {
         let now: u64 = subscriber.value(applied).await.parse().unwrap();
-        (now > before + 50).then_some(())
+        now > before + 50
     })
     .await;
     frozen.into_iter().for_each(Process::pause);
@@ -133,15 +130,14 @@ async fn taken_at(consumer: &Process, times: usize) -> String {
 
 #[tokio::test]
 async fn our_sessions_ended_again_and_again() {
-    let bed = Bed::new().await.watched();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::with_tables(bank::SCHEMA).await.watched();
     let mut config = bed.config();
     config.set("consumer", "workers", 8);
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline
         .consumer()
         .expect(&[LANE, CATALOGUE])
-        .expect_in_log(event("lock_query_failed"));
+        .expect_event("lock_query_failed");
     bank::open(&bed.publisher().await).await;
     pipeline.catch_up().await;
     let load = tokio::spawn({
@@ -160,14 +156,10 @@ async fn our_sessions_ended_again_and_again() {
             .await;
         let ours = "SELECT count(*) > 0 FROM pg_stat_activity
              WHERE datname = current_database() AND application_name LIKE 'walbraid %'";
-        until("they come back", PATIENCE, async || {
-            killer.holds(ours).await.then_some(())
-        })
-        .await;
+        killer.await_true(ours).await;
     }
     load.await.unwrap();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(LANE, 1..=ended).await;
     pipeline.consumer().tells(CATALOGUE, 0..=ended);
     pipeline.terminate().await;
@@ -189,13 +181,9 @@ async fn a_row_locked_by_somebody_else_is_waited_for() {
         .run("BEGIN; SELECT FROM t WHERE id = 1 FOR UPDATE")
         .await;
     publisher.run("UPDATE t SET v = 1").await;
-    pipeline
-        .consumer()
-        .wait_for_log(event("apply_retry_started"))
-        .await;
+    pipeline.consumer().await_event("apply_retry_started").await;
     holder.run("COMMIT").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(TARGET, 1..=1).await;
     pipeline.terminate().await;
 }
@@ -223,15 +211,11 @@ async fn a_deadlock_with_somebody_else_is_no_stop() {
         .await;
     let waiting = "SELECT count(*) > 0 FROM pg_stat_activity
          WHERE datname = current_database() AND wait_event_type = 'Lock'";
-    until("apply waits for the row", PATIENCE, async || {
-        other.holds(waiting).await.then_some(())
-    })
-    .await;
+    other.await_true(waiting).await;
     other
         .run("SELECT FROM t WHERE id = 1 FOR UPDATE; COMMIT")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(TARGET, 1..=1).await;
     pipeline.terminate().await;
 }
@@ -242,7 +226,7 @@ async fn read_only_for_a_while() {
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     let subscriber = bed.subscriber().await;
     let set = |value| {
         format!(
@@ -252,7 +236,7 @@ async fn read_only_for_a_while() {
     };
     subscriber.run(&set("on")).await;
     pipeline.start_consumer();
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     // Sessions that ask for read-write get it: a default is not a refusal.
     pipeline.catch_up().await;
     subscriber
@@ -291,10 +275,7 @@ async fn name_stand_by(subscriber: &Session) {
         .await;
     subscriber.run("SELECT pg_reload_conf()").await;
     let is_named = "SELECT current_setting('synchronous_standby_names') = 'nobody'";
-    until("a stand-by is waited for", PATIENCE, async || {
-        subscriber.holds(is_named).await.then_some(())
-    })
-    .await;
+    subscriber.await_true(is_named).await;
 }
 
 async fn name_no_stand_by(subscriber: &Session) {
@@ -326,13 +307,8 @@ async fn how_a_consumer_ended_is_told_while_its_synchronous_stand_by_is_away() {
     publisher.run("INSERT INTO t VALUES (2)").await;
     let waits = "SELECT count(*) > 0 FROM pg_stat_activity
          WHERE wait_event = 'SyncRep' AND application_name LIKE 'walbraid % side'";
-    until(
-        "the consumer waits for the stand-by",
-        PATIENCE,
-        async || subscriber.holds(waits).await.then_some(()),
-    )
-    .await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    subscriber.await_true(waits).await;
+    pipeline.terminate_consumer().await;
     let told = "SELECT concat_ws(' ', state, stop_kind) FROM walbraid.lanes";
     let asked_to = subscriber.value(told).await;
     pipeline.start_consumer();
@@ -344,9 +320,7 @@ async fn how_a_consumer_ended_is_told_while_its_synchronous_stand_by_is_away() {
     assert_eq!([asked_to, refused], ["idle", "stopped row-refused"]);
     subscriber.run("ALTER TABLE t DROP CONSTRAINT few").await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -366,15 +340,14 @@ async fn a_full_disk_is_waited_for() {
     // It is tried again and again, and nothing is said of it.
     let tries = "SELECT xact_rollback FROM pg_stat_database WHERE datname = current_database()";
     let before: u64 = subscriber.value(tries).await.parse().unwrap();
-    until("it is tried again", PATIENCE, async || {
+    eventually("it is tried again", async || {
         let now: u64 = subscriber.value(tries).await.parse().unwrap();
-        (now >= before + 3).then_some(())
+        now >= before + 3
     })
     .await;
-    pipeline.run(&["wait", "--timeout", "1"]).await.expect(3);
+    pipeline.exit_with(3, &["wait", "--timeout", "1"]).await;
     disk.mend(&subscriber).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.consumer().recovers(TARGET, 1..=1).await;
     assert_eq!(pipeline.consumer().count_in_log("No space left"), 1);
     assert_eq!(pipeline.reason_of("running").await, "");

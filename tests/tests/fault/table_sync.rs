@@ -3,7 +3,6 @@
 mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::stack::{Server, Stack};
-    use walbraid_tests::wait::{PATIENCE, until};
 
     #[tokio::test]
     async fn copies_survive_a_crash_of_each_server() {
@@ -12,7 +11,7 @@ mod long {
             .unwatched("a table that is being copied is not a prefix");
         bed.both("CREATE TABLE t (n int, v text)").await;
         let fill = "INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, 6000) i";
-        bed.publisher().await.run(fill).await;
+        bed.run_on_publisher(fill).await;
         let mut config = bed.config();
         config.text("snapshot", "mode", "initial").set(
             "snapshot",
@@ -28,25 +27,17 @@ mod long {
             .enumerate()
         {
             if round > 0 {
-                pipeline
-                    .run(&["resync", "public.t", "--yes"])
-                    .await
-                    .expect(0);
+                pipeline.succeed(&["resync", "public.t", "--yes"]).await;
             }
             let subscriber = bed.subscriber().await;
-            until("a chunk is stored", PATIENCE, async || {
-                subscriber
-                    .holds("SELECT rows > 0 FROM walbraid.table_sync")
-                    .await
-                    .then_some(())
-            })
-            .await;
-            bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+            subscriber
+                .await_true("SELECT rows > 0 FROM walbraid.table_sync")
+                .await;
+            bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
             bed.stack.kill(server).await;
             bed.stack.start(server).await;
-            bed.publisher().await.run("INSERT INTO t VALUES (2)").await;
-            pipeline.catch_up().await;
-            bed.assert_equal().await;
+            bed.run_on_publisher("INSERT INTO t VALUES (2)").await;
+            pipeline.catch_up_equal(&bed).await;
         }
     }
 }

@@ -4,7 +4,6 @@ use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message};
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::PATIENCE;
 
@@ -21,10 +20,7 @@ async fn running() -> (Bed, Pipeline) {
 }
 
 async fn insert(bed: &Bed) {
-    bed.publisher()
-        .await
-        .run("INSERT INTO t DEFAULT VALUES")
-        .await;
+    bed.run_on_publisher("INSERT INTO t DEFAULT VALUES").await;
 }
 
 /// Inserts a row and waits until it is in the topic.
@@ -39,16 +35,14 @@ async fn publish(bed: &Bed) {
 }
 
 async fn stop_producer(bed: &Bed, pipeline: &mut Pipeline) {
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     bed.publisher().await.until_free(&bed.name).await;
 }
 
 /// Inserts a row, expects both sides to become equal, and stops the stream.
 async fn assert_replicates(bed: &Bed, pipeline: &mut Pipeline) {
     insert(bed).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 async fn append(topic: &Topic, records: &[OwnedMessage]) {
@@ -81,7 +75,7 @@ async fn expire(bed: &Bed) {
 #[tokio::test]
 async fn a_renamed_mirror_with_every_record_duplicated_is_read_and_continued() {
     let (mut bed, mut pipeline) = running().await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     publish(&bed).await;
     pipeline.restart_producer().await;
     publish(&bed).await;
@@ -89,10 +83,9 @@ async fn a_renamed_mirror_with_every_record_duplicated_is_read_and_continued() {
     let records = bed.topic.records().await.into_iter();
     let doubled: Vec<_> = records.flat_map(|one| [one.clone(), one]).collect();
     switch_to_mirror(&mut bed, &mut pipeline, &doubled).await;
-    pipeline.start_consumer();
-    pipeline.start_producer();
+    pipeline.start();
     assert_replicates(&bed, &mut pipeline).await;
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
 }
 
 #[tokio::test]
@@ -100,7 +93,7 @@ async fn a_mirror_with_lower_offsets_is_read_and_continued() {
     let (mut bed, mut pipeline) = running().await;
     let many = "DO $$ BEGIN FOR i IN 1..100 LOOP
         INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$";
-    bed.publisher().await.run(many).await;
+    bed.run_on_publisher(many).await;
     pipeline.catch_up().await;
     pipeline.restart_producer().await;
     assert_replicates(&bed, &mut pipeline).await;
@@ -108,8 +101,7 @@ async fn a_mirror_with_lower_offsets_is_read_and_continued() {
     switch_to_mirror(&mut bed, &mut pipeline, &records[records.len() - 2..]).await;
     for _ in 0..2 {
         bed.publisher().await.until_free(&bed.name).await;
-        pipeline.start_consumer();
-        pipeline.start_producer();
+        pipeline.start();
         assert_replicates(&bed, &mut pipeline).await;
     }
 }
@@ -119,7 +111,7 @@ async fn stray_records_and_those_of_another_stream_are_skipped() {
     let ((bed, mut pipeline), (other, mut others)) = tokio::join!(running(), running());
     others.terminate().await;
     stop_producer(&bed, &mut pipeline).await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     let foreign = other.topic.records().await;
     for stream in ["orders", &bed.name] {
         let key = format!("{stream}/{}", uuid::Uuid::new_v4());
@@ -127,18 +119,16 @@ async fn stray_records_and_those_of_another_stream_are_skipped() {
         append(&bed.topic, &[stray.set_payload(Some(b"{}".to_vec()))]).await;
     }
     append(&bed.topic, &foreign).await;
-    pipeline.run(&["check"]).await.expect(0);
-    pipeline.start_consumer();
-    pipeline.consumer().expect_in_log(&bed.topic.name);
+    pipeline.succeed(&["check"]).await;
+    pipeline.spawn_consumer().expect_in_log(&bed.topic.name);
     pipeline.start_producer();
     assert_replicates(&bed, &mut pipeline).await;
 
     // A topic that holds nothing but another stream is an error.
     expire(&bed).await;
     append(&bed.topic, &foreign).await;
-    pipeline.start_consumer();
     pipeline
-        .consumer()
+        .spawn_consumer()
         .expect_in_log(&bed.topic.name)
         .stops(29)
         .await;
@@ -176,13 +166,12 @@ async fn a_topic_that_expired_after_it_was_read_needs_no_new_copy() {
         bed.name
     );
     let confirmed = bed.publisher().await.value(&slot).await;
-    pipeline.run(&["wait", "--lsn", &confirmed]).await.expect(0);
+    pipeline.succeed(&["wait", "--lsn", &confirmed]).await;
     pipeline.terminate().await;
     expire(&bed).await;
     insert(&bed).await;
-    pipeline.start_consumer();
-    pipeline.consumer().wait_for_log(event("lane_taken")).await;
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.spawn_consumer().await_event("lane_taken").await;
+    pipeline.succeed(&["check"]).await;
     pipeline.start_producer();
     assert_replicates(&bed, &mut pipeline).await;
 }
@@ -190,12 +179,11 @@ async fn a_topic_that_expired_after_it_was_read_needs_no_new_copy() {
 #[tokio::test]
 async fn a_topic_that_expired_with_an_unapplied_transaction_stops_the_producer() {
     let (bed, mut pipeline) = running().await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     publish(&bed).await;
     stop_producer(&bed, &mut pipeline).await;
     expire(&bed).await;
-    pipeline.start_producer();
-    let message = pipeline.producer().stops(34).await;
+    let message = pipeline.spawn_producer().stops(34).await;
     assert!(message.contains("expired before"), "{message}");
 }
 
@@ -211,8 +199,7 @@ async fn the_stream_continues_after_a_refused_producer() {
          SELECT pg_replication_slot_advance('{slot}', pg_current_wal_lsn())"
         ))
         .await;
-    pipeline.start_producer();
-    pipeline.producer().stops(32).await;
+    pipeline.spawn_producer().stops(32).await;
     publisher.until_free(slot).await;
     publisher
         .run(&format!(

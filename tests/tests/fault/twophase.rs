@@ -16,7 +16,7 @@ use walbraid_tests::session::{Session, with_database};
 use walbraid_tests::soak;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CATALOGUE, LANE, TARGET};
-use walbraid_tests::wait::{PATIENCE, moment, until};
+use walbraid_tests::wait::{eventually, moment};
 
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v text)";
 const IDS: &str =
@@ -68,16 +68,12 @@ async fn open(bed: &Bed) -> String {
 
 /// Both sides agree, and the store is empty.
 async fn settled(bed: &Bed, pipeline: &Pipeline) {
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let subscriber = bed.subscriber().await;
-    until("the store is empty", PATIENCE, async || {
-        let empty = "SELECT NOT EXISTS (SELECT FROM walbraid.prepared)
+    let empty = "SELECT NOT EXISTS (SELECT FROM walbraid.prepared)
                         AND NOT EXISTS (SELECT FROM walbraid.prepared_pieces)
                         AND NOT EXISTS (SELECT FROM pg_prepared_xacts)";
-        subscriber.holds(empty).await.then_some(())
-    })
-    .await;
+    subscriber.await_true(empty).await;
 }
 
 async fn restart_both(pipeline: &mut Pipeline) {
@@ -184,10 +180,7 @@ async fn take_over(bed: &Bed, pipeline: &mut Pipeline) {
     let mut second = Process::start(&pipeline.config, &["consume"]);
     second.expect(&[LANE]);
     prepare(&session, gid, "INSERT INTO t VALUES (200, 'taken over')").await;
-    until("it is in the store", PATIENCE, async || {
-        (open(bed).await == "1").then_some(())
-    })
-    .await;
+    eventually("it is in the store", async || open(bed).await == "1").await;
     let first = pipeline.consumer.replace(second);
     first.unwrap().kill().await;
     session.run(&format!("COMMIT PREPARED {gid}")).await;
@@ -209,10 +202,7 @@ async fn twophase_over_a_crash_of_the_subscriber() {
     let gid = &gid(&bed);
     pipeline.consumer().expect(&[LANE, CATALOGUE, TARGET]);
     prepare(&session, gid, "INSERT INTO t VALUES (300, 'crash')").await;
-    until("it is in the store", PATIENCE, async || {
-        (open(&bed).await == "1").then_some(())
-    })
-    .await;
+    eventually("it is in the store", async || open(&bed).await == "1").await;
     // Perhaps it is not flushed yet: then it is read again.
     bed.stack.kill(Server::Subscriber).await;
     session.run(&format!("COMMIT PREPARED {gid}")).await;
@@ -252,7 +242,7 @@ async fn twophase_soak() {
         prepared += ended.unwrap();
     }
     // On a busy machine, most of the load is still a backlog, and each transaction commits alone.
-    pipeline.run(&["wait", "--timeout", "900"]).await.expect(0);
+    pipeline.succeed(&["wait", "--timeout", "900"]).await;
     settled(&bed, &pipeline).await;
     store_is_bounded(&bed, prepared).await;
     pipeline.terminate().await;
@@ -268,7 +258,7 @@ async fn store_is_bounded(bed: &Bed, prepared: u64) {
     eprintln!("the store, now empty, takes {size} bytes after {prepared} transactions");
     let most = LIFE_BYTES + prepared * PREPARED_BYTES;
     assert!(size <= most, "{size} bytes after {prepared} transactions");
-    until("vacuum frees the store", PATIENCE, async || {
+    eventually("vacuum frees the store", async || {
         subscriber
             .run("VACUUM walbraid.prepared, walbraid.prepared_pieces")
             .await;
@@ -276,7 +266,7 @@ async fn store_is_bounded(bed: &Bed, prepared: u64) {
             WHERE oid IN (SELECT unnest(ARRAY[oid, reltoastrelid]) FROM pg_class
                           WHERE oid IN ('walbraid.prepared'::regclass,
                                         'walbraid.prepared_pieces'::regclass))";
-        subscriber.holds(freed).await.then_some(())
+        subscriber.holds(freed).await
     })
     .await;
 }

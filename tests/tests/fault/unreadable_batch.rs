@@ -6,6 +6,7 @@ mod long {
 
     use walbraid_tests::bed::Bed;
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::text::AssertText;
 
     fn crc32c(bytes: &[u8]) -> u32 {
         let bit = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
@@ -47,8 +48,7 @@ mod long {
             .await;
         let mut config = bed.config();
         config.set("kafka", "partitions", lanes);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let publisher = bed.publisher().await;
         publisher
             .run("INSERT INTO t SELECT n, md5(n::text) FROM generate_series(1, 999) n")
@@ -56,17 +56,13 @@ mod long {
         bed.until_confirmed(&publisher.value("SELECT pg_current_wal_flush_lsn()").await)
             .await;
         if stops_producer {
-            pipeline.producer.take().unwrap().terminate().await;
+            pipeline.terminate_producer().await;
         }
         let (lane, offset) = damage(&bed, lanes);
 
-        pipeline.start_consumer();
-        let error = pipeline.consumer().stops(33).await;
+        let error = pipeline.spawn_consumer().stops(33).await;
         let place = format!("offset {offset} of partition {lane}");
-        assert!(
-            error.contains(&place) && error.contains("resync --all"),
-            "{error}"
-        );
+        error.assert_has(&[&place, "resync --all"]);
 
         // The recovery finds the batch in the row's columns, whatever the text says.
         let reword = "UPDATE walbraid.lanes SET reason = 'reworded' WHERE state = 'stopped'
@@ -74,15 +70,13 @@ mod long {
         let stored = bed.subscriber().await.rows(reword).await;
         let expected = format!("recreate-stream {lane} {offset}");
         assert_eq!(stored[0], [Some(expected)]);
-        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "--all", "--yes"]).await;
         if stops_producer {
             pipeline.start_producer();
         }
         pipeline.start_consumer();
         publisher.run("INSERT INTO t VALUES (0, 'later')").await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 
     #[tokio::test]

@@ -5,7 +5,7 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 use walbraid_tests::log::event;
 use walbraid_tests::stack::{Server, Stack};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
 
 const WARNING: &str = "without replication origins";
 
@@ -20,7 +20,7 @@ async fn owner(bed: &Bed) -> (String, Config) {
          ALTER DATABASE {database} OWNER TO {role};
          ALTER TABLE t OWNER TO {role}"
     );
-    bed.subscriber().await.run(&create).await;
+    bed.run_on_subscriber(&create).await;
     let login = format!("{role}:{role}@");
     let mut config = bed.config();
     config.text(
@@ -36,7 +36,7 @@ async fn drop_owner(bed: &Bed, role: &str) {
         "LOCK TABLE pg_parameter_acl IN SHARE ROW EXCLUSIVE MODE;
          REASSIGN OWNED BY {role} TO postgres; DROP OWNED BY {role}; DROP ROLE {role}"
     );
-    bed.subscriber().await.run(&drop).await;
+    bed.run_on_subscriber(&drop).await;
 }
 
 async fn has_origins(bed: &Bed) -> bool {
@@ -55,15 +55,12 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     let (role, mut config) = owner(&bed).await;
     config.set("consumer", "workers", 3);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("origins_not_permitted"));
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    pipeline.consumer().expect_event("origins_not_permitted");
+    let (publisher, subscriber) = bed.sessions().await;
     for id in 0..50 {
         publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert!(!has_origins(&bed).await);
     assert_eq!(
         pipeline
@@ -71,11 +68,9 @@ async fn every_command_works_and_check_says_what_is_disabled() {
             .count_in_log(event("origins_not_permitted")),
         1
     );
-    pipeline.run(&["status"]).await.expect(0);
-    let report = pipeline.run(&["check"]).await.expect(0).stdout;
-    for text in [WARNING, "two-way", "GRANT EXECUTE ON FUNCTION"] {
-        assert!(report.contains(text), "{text}: {report}");
-    }
+    pipeline.succeed(&["status"]).await;
+    let report = pipeline.succeed(&["check"]).await.stdout;
+    report.assert_has(&[WARNING, "two-way", "GRANT EXECUTE ON FUNCTION"]);
 
     // The rollback of a refused row calls no origin function either.
     pipeline.expect_damage();
@@ -89,14 +84,12 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     let (_, grant) = report.split_once("GRANT EXECUTE").unwrap();
     let (grant, _) = grant.split_once(';').unwrap();
     subscriber.run(&format!("GRANT EXECUTE{grant}")).await;
-    pipeline.start_consumer();
-    pipeline.consumer().wait_for_log(event("lane_taken")).await;
+    pipeline.spawn_consumer().await_event("lane_taken").await;
     pipeline.reason_of("running").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert!(has_origins(&bed).await);
     pipeline.terminate().await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.succeed(&["teardown"]).await;
     assert!(!has_origins(&bed).await);
     drop_owner(&bed, &role).await;
 }
@@ -111,7 +104,7 @@ async fn two_way_replication_and_a_restored_copy_are_refused() {
     let pipeline = bed.run_setup(&config).await;
     for command in ["check", "consume"] {
         let arguments = [command, "--set", "publisher.origin=none"];
-        let outcome = pipeline.run(&arguments).await.expect(12);
+        let outcome = pipeline.exit_with(12, &arguments).await;
         let output = outcome.stdout + &outcome.stderr;
         assert!(output.contains("two-way"), "{command}: {output}");
     }
@@ -123,10 +116,10 @@ async fn two_way_replication_and_a_restored_copy_are_refused() {
          CREATE TABLE walbraid.lanes (LIKE walbraid.dumped INCLUDING ALL);
          INSERT INTO walbraid.lanes OVERRIDING SYSTEM VALUE TABLE walbraid.dumped"
     );
-    bed.subscriber().await.run(&restore).await;
-    let refused = pipeline.run(&["consume"]).await.expect(37).stderr;
+    bed.run_on_subscriber(&restore).await;
+    let refused = pipeline.exit_with(37, &["consume"]).await.stderr;
     assert!(refused.contains("anchor"), "{refused}");
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.succeed(&["teardown"]).await;
     let is_gone = "SELECT to_regnamespace('walbraid') IS NULL";
     assert!(bed.subscriber().await.holds(is_gone).await);
     drop_owner(&bed, &role).await;
@@ -145,17 +138,12 @@ async fn what_is_reported_as_flushed_survives_a_crash() {
     }
     subscriber.run("SELECT pg_reload_conf()").await;
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("origins_not_permitted"));
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    pipeline.consumer().expect_event("origins_not_permitted");
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     let is_flushed = "SELECT EXISTS (SELECT FROM t, walbraid.lanes
         WHERE flushed_lsn >= (SELECT max(end_lsn) FROM walbraid.progress))";
-    until("the row is reported as flushed", PATIENCE, async || {
-        subscriber.holds(is_flushed).await.then_some(())
-    })
-    .await;
-    pipeline.consumer.take().unwrap().kill().await;
+    subscriber.await_true(is_flushed).await;
+    pipeline.kill_consumer().await;
     bed.stack.kill(Server::Subscriber).await;
     bed.stack.start(Server::Subscriber).await;
     bed.assert_equal().await;

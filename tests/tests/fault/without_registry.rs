@@ -9,13 +9,12 @@ mod long {
     use rand::{RngExt, SeedableRng};
     use rdkafka::message::{Headers, Message, OwnedMessage};
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     const LANES: i32 = 3;
 
@@ -97,16 +96,16 @@ mod long {
         match fate {
             ProducerFate::Idle => {}
             ProducerFate::Shutdown => {
-                pipeline.producer.take().unwrap().terminate().await;
+                pipeline.terminate_producer().await;
                 assert!(has_repeated_copies(bed).await);
                 pipeline.start_producer();
             }
             ProducerFate::Kill => pipeline.restart_producer().await,
         }
         let producer = pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
-        producer.wait_for_log(event("lanes_claimed")).await;
-        until("the copies are repeated", PATIENCE, async || {
-            has_repeated_copies(bed).await.then_some(())
+        producer.await_event("lanes_claimed").await;
+        eventually("the copies are repeated", async || {
+            has_repeated_copies(bed).await
         })
         .await;
     }
@@ -131,8 +130,7 @@ mod long {
             .set("publisher", "two_phase", true);
         let mut pipeline = bed.set_up(&config).await;
         bed.topic.configure("retention.ms", "30000").await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.catch_up().await;
         let publisher = bed.publisher().await;
         let gid = format!("'{} held'", bed.name);
@@ -150,7 +148,7 @@ mod long {
             eprintln!("round {round}: {fate:?}");
             write_rows(&publisher, &mut random).await;
             pipeline.catch_up().await;
-            pipeline.consumer.take().unwrap().kill().await;
+            pipeline.kill_consumer().await;
             let applied = bed.topic.list_end_offsets(LANES).await;
             write_rows(&publisher, &mut random).await;
             let migration = format!("ALTER TABLE t ADD c{round} int DEFAULT {round}");
@@ -167,22 +165,19 @@ mod long {
             play_fate(&bed, &mut pipeline, fate).await;
             bed.topic.delete_before_each(&applied).await;
             pipeline.start_consumer();
-            pipeline.catch_up().await;
-            bed.assert_equal().await;
+            pipeline.catch_up_equal(&bed).await;
         }
 
         // The prepared transaction outlives every copy, and an idle stream writes no new one.
         let applied = bed.topic.list_end_offsets(LANES).await;
-        pipeline.consumer.take().unwrap().kill().await;
+        pipeline.kill_consumer().await;
         publisher.run(&format!("COMMIT PREPARED {gid}")).await;
         let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
         bed.until_confirmed(&end).await;
         bed.topic.delete_before_each(&applied).await;
         play_fate(&bed, &mut pipeline, ProducerFate::Kill).await;
         pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
         let rest = bed.topic.list_records_from(&applied).await;
         assert!(!rest.iter().any(|one| has_header(one, "walbraid.schema.")));
     }
@@ -208,8 +203,7 @@ mod long {
         let mut setup = Process::start(&with, &["setup"]);
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0);
-        let publisher = bed.publisher().await;
-        let subscriber = bed.subscriber().await;
+        let (publisher, subscriber) = bed.sessions().await;
         for (id, config) in [&without, &with, &without].into_iter().enumerate() {
             let mut producer = Process::start(config, &["produce"]);
             producer.expect(&[SLOT_IN_USE]);
@@ -224,10 +218,7 @@ mod long {
             publisher.run(&format!("UPDATE t SET c{id} = 1")).await;
             let consumer = Process::start(&with, &["consume"]);
             let has_arrived = format!("SELECT count(to_jsonb(t) ->> 'c{id}') > {id} FROM t");
-            until("the rows have arrived", PATIENCE, async || {
-                subscriber.holds(&has_arrived).await.then_some(())
-            })
-            .await;
+            subscriber.await_true(&has_arrived).await;
             bed.assert_equal().await;
             producer.terminate().await;
             consumer.terminate().await;

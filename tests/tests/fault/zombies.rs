@@ -5,12 +5,10 @@ use std::ops::RangeInclusive;
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::LANE;
-use walbraid_tests::wait::{PATIENCE, until};
 use walbraid_tests::witness::Witness;
 
 const TABLES: &str = "
@@ -90,10 +88,7 @@ async fn freeze(bed: &Bed, pipeline: &mut Pipeline, workers: usize) -> Frozen {
     );
     // Not in the transaction of the holder, which would see the same each time.
     let other = bed.subscriber().await;
-    until("all but the head are held", PATIENCE, async || {
-        other.holds(&held).await.then_some(())
-    })
-    .await;
+    other.await_true(&held).await;
     let zombie = pipeline.consumer.take().unwrap();
     zombie.pause();
     let processes = other
@@ -109,7 +104,7 @@ async fn freeze(bed: &Bed, pipeline: &mut Pipeline, workers: usize) -> Frozen {
 impl Frozen {
     /// Lets it go on beside a new owner: it ends with its code, and no row is of its making.
     async fn wakes_up_and_does_no_harm(mut self, publisher: &Session, pipeline: &mut Pipeline) {
-        pipeline.consumer().wait_for_log(event("lane_taken")).await;
+        pipeline.consumer().await_event("lane_taken").await;
         self.holder.run("COMMIT").await;
         write(publisher, 20..40).await;
         pipeline.catch_up().await;
@@ -142,9 +137,8 @@ async fn origins(bed: &Bed) -> usize {
 }
 
 async fn taken_over(former: usize, next: &str, origins_left: RangeInclusive<usize>) {
-    let bed = Bed::new().await.watched();
-    bed.both(TABLES).await;
-    bed.subscriber().await.run(WRITERS).await;
+    let bed = Bed::with_tables(TABLES).await.watched();
+    bed.run_on_subscriber(WRITERS).await;
     let first = config(&bed, &former.to_string());
     let mut pipeline = bed.pipeline_with(&first).await;
     let publisher = bed.publisher().await;
@@ -159,12 +153,11 @@ async fn taken_over(former: usize, next: &str, origins_left: RangeInclusive<usiz
     let left = origins(&bed).await;
     assert!(origins_left.contains(&left), "{former} to {next}: {left}");
     // One like the first has its origins again, and goes on where the other was.
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     pipeline.config = first;
     pipeline.start_consumer();
     write(&publisher, 60..70).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(origins(&bed).await, former, "{former} again");
     pipeline.terminate().await;
 }
@@ -191,11 +184,11 @@ async fn a_zombie_of_one_stream_does_no_harm_to_its_neighbours() {
         .await
         .unwatched("its stream is of the publisher of the other");
     bed.both(TABLES).await;
-    bed.subscriber().await.run(WRITERS).await;
+    bed.run_on_subscriber(WRITERS).await;
     let other_table = "CREATE TABLE other (id int PRIMARY KEY)";
     let (publisher, to_neighbour) = (bed.publisher().await, neighbour.publisher().await);
     to_neighbour.run(other_table).await;
-    bed.subscriber().await.run(other_table).await;
+    bed.run_on_subscriber(other_table).await;
     let second_subscriber = second.subscriber().await;
     second_subscriber.run(TABLES).await;
     Witness::prepare(&publisher, &second_subscriber).await;
@@ -226,8 +219,7 @@ async fn a_zombie_of_one_stream_does_no_harm_to_its_neighbours() {
         .wakes_up_and_does_no_harm(&publisher, &mut pipeline)
         .await;
     beside.catch_up().await;
-    same_name.catch_up().await;
-    bed.assert_equal().await;
+    same_name.catch_up_equal(&bed).await;
     let copies = [
         (&to_neighbour, bed.subscriber().await),
         (&publisher, second_subscriber),

@@ -8,6 +8,7 @@ use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::session::{Session, with_database};
 use walbraid_tests::stack::Stack;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::workspace::root;
 
 use crate::ddl::commands::{as_role, assert_has};
@@ -83,7 +84,7 @@ async fn install(bed: &Bed) -> Bed {
     ))
     .await;
     let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
-    bed.subscriber().await.run(&publish).await;
+    bed.run_on_subscriber(&publish).await;
     let (there, here) = (&bed.publisher_url, &bed.subscriber_url);
     for (own, other, from, to) in [(bed, &back, there, here), (&back, bed, here, there)] {
         let mut config = own.config().without(&["snapshot.mode"]);
@@ -102,7 +103,7 @@ async fn install(bed: &Bed) -> Bed {
         session.run("DELETE FROM items WHERE id = 2").await;
         let is_installed = "SELECT (SELECT count(*) FROM pg_event_trigger) = 5
             AND EXISTS (SELECT FROM walbraid.tombstones)";
-        assert!(session.holds(is_installed).await);
+        session.assert_true(is_installed).await;
     }
     back
 }
@@ -123,10 +124,8 @@ async fn the_owner_backs_up_and_restores_as_the_manual_says() {
             ""
         );
         let dump = programs.dump(&to, "").await;
-        assert!(
-            dump.contains("1\ta\n") && !dump.contains("walbraid"),
-            "{dump}"
-        );
+        dump.assert_has(&["1\ta\n"]);
+        dump.assert_lacks(&["walbraid"]);
         assert_usable(&programs, &copy, owner, "the owner's dump").await;
         let bare = r#"pg_dump -Fc "$FROM" | pg_restore --no-comments -1 -d "$TO""#;
         let copy = Session::open(&copy_with(&programs, bare, url).await).await;
@@ -143,20 +142,18 @@ async fn setup_says_how_to_back_up_and_replaces_a_schema_that_was_restored_witho
     let mut config = replicating(&bed);
     config.set("conflicts", "track_deletes", true);
     let pipeline = bed.not_set_up(&config);
-    let said = pipeline.run(&["setup"]).await.expect(0).stdout;
+    let said = pipeline.succeed(&["setup"]).await.stdout;
     assert_has(&said, &["pg_dump", "--exclude-schema=walbraid"]);
     let owner = &bed.name;
-    let publisher = bed.publisher().await;
-    publisher
-        .run(&format!(
-            "CREATE ROLE {owner} LOGIN PASSWORD 'secret'; INSERT INTO items VALUES (1, 'a');
+    bed.run_on_publisher(&format!(
+        "CREATE ROLE {owner} LOGIN PASSWORD 'secret'; INSERT INTO items VALUES (1, 'a');
              GRANT SELECT ON ALL TABLES IN SCHEMA public TO {owner}"
-        ))
-        .await;
+    ))
+    .await;
     programs.dump(&as_role(&bed.publisher_url, owner), "").await;
 
     let copy = copy_with(&programs, SCHEMA_DUMP, &bed.subscriber_url).await;
-    pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    pipeline.succeed(&["teardown", "--yes"]).await;
     config.text("subscriber", "url", &copy);
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline.catch_up().await;

@@ -2,7 +2,6 @@
 //! pipeline, so that each costs little.
 
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 
 /// What is made on each side, and what is done then.
 pub(crate) struct Case {
@@ -41,7 +40,7 @@ pub(crate) const fn apart(
 
 /// Makes what the cases need.
 pub(crate) async fn make(bed: &Bed, cases: &[Case]) {
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for case in cases {
         publisher.run(case.publisher).await;
         subscriber.run(case.subscriber).await;
@@ -64,7 +63,7 @@ pub(crate) async fn work(
             }
             Step::There(sql) => {
                 pipeline.catch_up().await;
-                bed.subscriber().await.run(sql).await;
+                bed.run_on_subscriber(sql).await;
             }
         }
     }
@@ -87,17 +86,14 @@ pub(crate) async fn check_every_writer(bed: &Bed, cases: &'static [Case]) {
         WHERE relnamespace = 'public'::regnamespace AND relkind = 'r'); END $$";
     make(bed, cases).await;
     let mut pipeline = bed.pipeline().await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     work(bed, &pipeline, cases).await;
     let subscriber = bed.subscriber().await;
     for writer in [["verify", "--repair"], ["resync", "--all"]] {
         subscriber.run(EMPTY).await;
         let [command, option] = writer;
-        pipeline.run(&[command, option, "--yes"]).await.expect(0);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.succeed(&[command, option, "--yes"]).await;
+        pipeline.catch_up_equal(&bed).await;
     }
-    pipeline.run(&["verify"]).await.expect(0);
+    pipeline.succeed(&["verify"]).await;
 }

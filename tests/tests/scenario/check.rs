@@ -5,6 +5,7 @@ pub(crate) mod table_checks;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::front::Front;
+use walbraid_tests::text::AssertText;
 
 /// A stream whose topic holds two transactions that no consumer has applied.
 async fn backlog(bed: &Bed) -> Pipeline {
@@ -26,19 +27,18 @@ async fn expired_records_fail_only_if_they_were_not_applied() {
         let bed = Bed::new().await.bare();
         let mut pipeline = backlog(&bed).await;
         let end = bed.topic.end_after(1).await;
-        pipeline.run(&["check"]).await.expect(0);
+        pipeline.succeed(&["check"]).await;
         assert_eq!(bed.topic.end_after(1).await, end, "check wrote a record");
         let line = format!("{level:<7}  kafka: unapplied records");
         if is_applied {
-            pipeline.start_producer();
-            pipeline.start_consumer();
+            pipeline.start();
             pipeline.catch_up().await;
-            bed.publisher().await.run("INSERT INTO t VALUES (3)").await;
+            bed.run_on_publisher("INSERT INTO t VALUES (3)").await;
             pipeline.catch_up().await;
         }
         for first in [end - 1, end] {
             bed.topic.delete_before(first).await;
-            let report = pipeline.run(&["check"]).await.expect(code).stdout;
+            let report = pipeline.exit_with(code, &["check"]).await.stdout;
             assert!(report.contains(&line), "{report}");
         }
     };
@@ -54,9 +54,8 @@ async fn lost_schemas_are_reported() {
     let url = format!("registry.url={}", registry.url);
     let check = async |code, line: &str| {
         let report = pipeline
-            .run(&["check", "--set", &url])
+            .exit_with(code, &["check", "--set", &url])
             .await
-            .expect(code)
             .stdout;
         assert!(report.contains(line), "{report}");
     };
@@ -75,7 +74,7 @@ async fn findings_on_many_tables_are_grouped_and_their_sql_fixes_them() {
     let tables: String = (0..120).map(create).collect();
     bed.both(&format!("CREATE SCHEMA \"My app\"; {tables}"))
         .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let role = &bed.name;
     subscriber
         .run(&format!("CREATE ROLE {role} LOGIN PASSWORD 'secret'"))
@@ -92,13 +91,13 @@ async fn findings_on_many_tables_are_grouped_and_their_sql_fixes_them() {
             }
         }
     };
-    let report = pipeline.run(&["check"]).await.expect(12).stdout;
+    let report = pipeline.exit_with(12, &["check"]).await.stdout;
     assert!(report.lines().count() < 70, "{report}");
     paste(&report).await;
-    let report = pipeline.run(&["check", "--verbose"]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["check", "--verbose"]).await.stdout;
     assert!(report.contains("have no replica identity"), "{report}");
     paste(&report).await;
-    let report = pipeline.run(&["check"]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["check"]).await.stdout;
     assert!(!report.contains("have no replica identity"), "{report}");
     assert!(report.lines().count() < 40, "{report}");
     subscriber
@@ -162,9 +161,7 @@ async fn only_a_costly_and_needless_full_identity_is_named() {
     }
     bed.both("TRUNCATE narrow; ALTER TABLE keyless DROP CONSTRAINT keyless_pkey")
         .await;
-    let subscriber = bed.subscriber().await;
-    subscriber
-        .run("ALTER TABLE unkeyed_copy DROP CONSTRAINT unkeyed_copy_pkey")
+    bed.run_on_subscriber("ALTER TABLE unkeyed_copy DROP CONSTRAINT unkeyed_copy_pkey")
         .await;
     let publisher = bed.publisher().await;
     publisher
@@ -177,10 +174,7 @@ async fn only_a_costly_and_needless_full_identity_is_named() {
     };
     let report = check(&[]).await;
     let remedy = "ALTER TABLE public.costly REPLICA IDENTITY DEFAULT";
-    assert!(
-        report.contains("needless for 1 table: public.costly\n"),
-        "{report}"
-    );
+    report.assert_has(&["needless for 1 table: public.costly\n"]);
     assert!(report.contains(remedy), "{report}");
     for setting in [
         "export.topic_prefix=shop",
@@ -201,7 +195,7 @@ async fn only_a_costly_and_needless_full_identity_is_named() {
             "--set=export.whole_rows=true",
             &tables,
         ];
-        let script = pipeline.run(&print).await.expect(0).stdout;
+        let script = pipeline.succeed(&print).await.stdout;
         publisher.run(&script).await;
         let report = check(&[]).await;
         assert!(report.contains("publisher: connection"), "{report}");

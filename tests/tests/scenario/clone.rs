@@ -9,7 +9,6 @@ mod long {
     use serde_json::{Value, json};
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::cluster::{CloneMethod, ClusterBed};
-    use walbraid_tests::log::event;
     use walbraid_tests::oracle;
     use walbraid_tests::process::run;
     use walbraid_tests::session::Session;
@@ -28,8 +27,7 @@ mod long {
     const WAITS: &str = "waits for a clone";
 
     async fn list_marked(pipeline: &Pipeline) -> Vec<Value> {
-        let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
-        let status: Value = serde_json::from_str(&status).unwrap();
+        let status = pipeline.succeed(&["status", "--json"]).await.json();
         assert_eq!(status["awaited_clone"], Value::Null);
         let marks = status["out_of_sync"].as_array().unwrap().iter();
         marks.map(|mark| mark["table"].clone()).collect()
@@ -45,11 +43,11 @@ mod long {
 
     /// Runs the commands while no server is at `subscriber.url`, and removes the stream again.
     async fn abandon_stream(bed: &Bed, pipeline: &Pipeline) {
-        pipeline.run(&["setup", "--for-clone"]).await.expect(0);
-        let again = pipeline.run(&["setup", "--for-clone"]).await.expect(0);
+        pipeline.succeed(&["setup", "--for-clone"]).await;
+        let again = pipeline.succeed(&["setup", "--for-clone"]).await;
         assert!(again.stdout.contains("already set up"), "{}", again.stdout);
         for command in [&["status"][..], &["check"], &["doctor", "--max-age=3600"]] {
-            let report = pipeline.run(command).await.expect(0).stdout;
+            let report = pipeline.succeed(command).await.stdout;
             assert!(report.contains(WAITS), "{report}");
         }
         let alone = bed.write(bed.config().remove_section("subscriber"), "alone");
@@ -128,8 +126,7 @@ mod long {
         first.catch_up().await;
         spare_original(&cluster, &first).await;
         publisher.run("INSERT INTO events VALUES (4)").await;
-        first.catch_up().await;
-        bed.assert_equal().await;
+        first.catch_up_equal(&bed).await;
         assert!(list_marked(&first).await.is_empty());
         let copies = "SELECT FROM walbraid.table_sync";
         assert!(bed.subscriber().await.rows(copies).await.is_empty());
@@ -155,8 +152,7 @@ mod long {
             &joined.stdout,
             &["marked  3 tables", "jobs", "notes", "queue"],
         );
-        second.start_consumer();
-        second.consumer().expect_in_log(event("table_out_of_sync"));
+        second.spawn_consumer().expect_event("table_out_of_sync");
         clone.run("DELETE FROM jobs").await;
         second.catch_up().await;
         let marked = list_marked(&second).await;

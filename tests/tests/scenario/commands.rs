@@ -12,16 +12,15 @@ use tokio::net::TcpListener;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::front::Front;
 use walbraid_tests::process::{Process, run, run_under};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::LANE;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 #[tokio::test]
 async fn setup_is_safe_to_run_twice_and_teardown_removes_exactly_that() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
-    let publisher = bed.publisher().await;
-    let subscriber = bed.subscriber().await;
+    let (publisher, subscriber) = bed.sessions().await;
     let slots = format!(
         "SELECT count(*) FROM pg_replication_slots WHERE database = '{}'",
         bed.name
@@ -52,8 +51,7 @@ async fn setup_is_safe_to_run_twice_and_teardown_removes_exactly_that() {
 /// As after a major upgrade, which makes another server of it.
 #[tokio::test]
 async fn teardown_of_a_stream_of_another_publisher_is_refused_or_leaves_the_slot_alone() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
     let subscriber = bed.subscriber().await;
@@ -61,11 +59,7 @@ async fn teardown_of_a_stream_of_another_publisher_is_refused_or_leaves_the_slot
     subscriber.run(upgraded).await;
     let refused = run(&config, &["teardown"]).await;
     assert_ne!(refused.code, 0, "{}", refused.stdout);
-    assert!(
-        refused.stderr.contains("--without-slot"),
-        "{}",
-        refused.stderr
-    );
+    refused.stderr.assert_has(&["--without-slot"]);
     assert!(bed.topic.exists().await);
     let ended = run(&config, &["teardown", "--without-slot"])
         .await
@@ -94,8 +88,7 @@ async fn setup_marks_tables_that_differ_and_those_whose_rows_it_may_not_see() {
     bed.both("CREATE TABLE parent (id int); CREATE TABLE child () INHERITS (parent)")
         .await;
     bed.both("INSERT INTO parent VALUES (1)").await;
-    let subscriber = bed.subscriber().await;
-    subscriber.run("INSERT INTO child VALUES (2)").await;
+    bed.run_on_subscriber("INSERT INTO child VALUES (2)").await;
     let publisher = bed.publisher().await;
     let role = &bed.name;
     publisher
@@ -137,7 +130,7 @@ async fn a_setup_that_is_refused_makes_nothing_and_teardown_spares_the_other_str
     assert_eq!(refused.stdout, "", "it made something");
     let slots = "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()";
     let schema = "SELECT count(*) FROM pg_namespace WHERE nspname = 'walbraid'";
-    let (left, right) = (other.publisher().await, other.subscriber().await);
+    let (left, right) = other.sessions().await;
     assert_eq!(left.value(slots).await, "0");
     assert_eq!(right.value(schema).await, "0");
 
@@ -157,10 +150,8 @@ async fn a_setup_that_is_refused_makes_nothing_and_teardown_spares_the_other_str
     // A consumer that starts anew asks for the schemas.
     pipeline.restart_consumer().await;
     publisher.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
-    let removed = pipeline.run(&["teardown"]).await.expect(0).stdout;
+    pipeline.finish_equal(&bed).await;
+    let removed = pipeline.succeed(&["teardown"]).await.stdout;
     for subject in ["-value", ".public.t"] {
         let subject = format!("removed subject \"{}{subject}\"", bed.topic.name);
         assert!(removed.contains(&subject), "{removed}");
@@ -170,19 +161,17 @@ async fn a_setup_that_is_refused_makes_nothing_and_teardown_spares_the_other_str
 /// Apicurio ends its list after 1,000, those that were deleted among them.
 #[tokio::test]
 async fn teardown_removes_subjects_that_the_registry_does_not_list() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let registry = Front::of(&bed.stack.addresses.registry_url).await;
     let mut config = bed.config();
     config.text("registry", "url", &registry.url);
     let mut pipeline = bed.pipeline_with(&config).await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+    pipeline.finish().await;
     let others: Vec<String> = (0..1_000).map(|n| format!("other-{n}-value")).collect();
     let others = serde_json::to_string(&others).unwrap();
     registry.answer("GET", "/subjects", 200, others);
-    let removed = pipeline.run(&["teardown"]).await.expect(0);
+    let removed = pipeline.succeed(&["teardown"]).await;
     for subject in ["-value", ".public.t"] {
         let subject = format!("removed subject \"{}{subject}\"", bed.topic.name);
         assert!(removed.stdout.contains(&subject), "{removed:?}");
@@ -193,8 +182,7 @@ async fn teardown_removes_subjects_that_the_registry_does_not_list() {
 
 #[tokio::test]
 async fn a_registry_of_this_machine_is_asked_without_the_proxy() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let proxy = "http://127.0.0.1:9";
     // Whoever runs this may have set them in capitals, which count first.
@@ -209,25 +197,21 @@ async fn a_registry_of_this_machine_is_asked_without_the_proxy() {
 
 #[tokio::test]
 async fn a_subscriber_that_is_read_only_by_default_is_set_up_and_torn_down() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let read_only = format!(
         "ALTER DATABASE {} SET default_transaction_read_only = on",
         bed.name
     );
-    bed.subscriber().await.run(&read_only).await;
+    bed.run_on_subscriber(&read_only).await;
     let mut pipeline = bed.pipeline().await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+    pipeline.finish_equal(&bed).await;
+    pipeline.succeed(&["teardown"]).await;
 }
 
 #[tokio::test]
 async fn check_is_content_with_a_good_place_and_changes_nothing() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let checked = run(&config, &["check"]).await.expect(0).stdout;
     assert!(
@@ -235,7 +219,7 @@ async fn check_is_content_with_a_good_place_and_changes_nothing() {
         "{checked}"
     );
     let unlogged = "ALTER TABLE t SET UNLOGGED";
-    bed.subscriber().await.run(unlogged).await;
+    bed.run_on_subscriber(unlogged).await;
     let checked = run(&config, &["check"]).await.expect(26).stdout;
     assert!(checked.contains("\"public.t\" of the subscriber is unlogged"));
     assert!(!bed.topic.exists().await);
@@ -246,8 +230,7 @@ async fn check_is_content_with_a_good_place_and_changes_nothing() {
 /// Rows come with their numbers, and the subscriber's sequences stay where they are.
 #[tokio::test]
 async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE a (id serial PRIMARY KEY, v int);
          CREATE TABLE b (tenant int, id int GENERATED ALWAYS AS IDENTITY, PRIMARY KEY (tenant, id));
          CREATE SEQUENCE \"Free\" INCREMENT -1;
@@ -269,7 +252,7 @@ async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
     publisher.run("INSERT INTO d (v) VALUES (1)").await;
     publisher.run("TRUNCATE d RESTART IDENTITY").await;
     pipeline.catch_up().await;
-    let checked = pipeline.run(&["check"]).await.expect(0).stdout;
+    let checked = pipeline.succeed(&["check"]).await.stdout;
     let names = "lag behind the rows (5): public.a_id_seq of public.a.id, public.b_id_seq of \
                  public.b.id, public.\"Free\" of public.c.id, public.n of public.e.id, \
                  public.f_id_seq of public.f.id\n";
@@ -280,7 +263,7 @@ async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
         .collect();
     let subscriber = bed.subscriber().await;
     subscriber.run(&remedy).await;
-    let checked = pipeline.run(&["check"]).await.expect(0).stdout;
+    let checked = pipeline.succeed(&["check"]).await.stdout;
     assert!(!checked.contains("sequences"), "{checked}");
     // The cut-over: each side would go on alike.
     pipeline.terminate().await;
@@ -291,15 +274,13 @@ async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
 
 #[tokio::test]
 async fn status_shows_where_a_stream_is() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
     // The counters of a lane are written once a second.
     let lane = until("the transaction is counted", PATIENCE, async || {
-        let status = pipeline.run(&["status", "--json"]).await.expect(0);
-        let status: Value = serde_json::from_str(&status.stdout).unwrap();
+        let status = pipeline.succeed(&["status", "--json"]).await.json();
         let lane = find_lane(&status).unwrap_or_else(|| panic!("no lane in {status}"));
         (lane["transactions_applied"] == 1).then(|| lane.clone())
     })
@@ -334,11 +315,10 @@ fn find_lane(value: &Value) -> Option<&Value> {
 
 #[tokio::test]
 async fn wait_ends_with_3_when_the_time_is_over() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     run(&config, &["wait", "--timeout", "1"]).await.expect(3);
     // A subscriber that takes connections, and says nothing.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -356,8 +336,7 @@ async fn wait_ends_with_3_when_the_time_is_over() {
 
 #[tokio::test]
 async fn a_second_member_stands_by_and_takes_over() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config
         .set("kafka", "session.timeout.ms", 3000)
@@ -373,16 +352,12 @@ async fn a_second_member_stands_by_and_takes_over() {
     stand_by.expect(&[LANE]);
     pipeline.consumer().expect(&[LANE]);
     let group = format!("walbraid.{}", bed.name);
-    until("two members", PATIENCE, async || {
-        (bed.topic.members(&group).await == 2).then_some(())
-    })
-    .await;
+    eventually("two members", async || bed.topic.members(&group).await == 2).await;
     publisher.run("INSERT INTO t VALUES (2)").await;
     pipeline.catch_up().await;
-    pipeline.consumer.take().unwrap().kill().await;
+    pipeline.kill_consumer().await;
     publisher.run("INSERT INTO t VALUES (3)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     stand_by.terminate().await;
     pipeline.terminate().await;
 }

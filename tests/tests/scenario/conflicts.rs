@@ -18,14 +18,13 @@ use std::net::{TcpListener, TcpStream};
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::wait::{PATIENCE, until};
 
 /// The records of `walbraid conflicts`.
 async fn recorded(pipeline: &Pipeline) -> Vec<Value> {
-    let output = pipeline.run(&["conflicts", "--json"]).await.expect(0);
-    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    let report = pipeline.succeed(&["conflicts", "--json"]).await.json();
     report["conflicts"].as_array().unwrap().clone()
 }
 
@@ -43,13 +42,6 @@ async fn rows(session: &Session, table: &str) -> String {
     session.value(&format!("SELECT {all} FROM {table} r")).await
 }
 
-async fn until_holds(session: &Session, query: &str) {
-    until(query, PATIENCE, async || {
-        session.holds(query).await.then_some(())
-    })
-    .await;
-}
-
 /// Waits for the consumer's error, runs the `skip` command in it, and restarts the consumer.
 /// Returns the LSN.
 async fn skip_error(pipeline: &mut Pipeline, code: i32, expected: &str) -> String {
@@ -58,13 +50,10 @@ async fn skip_error(pipeline: &mut Pipeline, code: i32, expected: &str) -> Strin
     assert_eq!(pipeline.consumer().count_in_log("secret"), 0);
     let (_, command) = message.split_once("walbraid skip --lsn ").unwrap();
     let lsn = command.split_whitespace().next().unwrap();
-    let refusal = pipeline.run(&["skip", "--lsn", "0/1"]).await.stops(2);
+    let refusal = pipeline.fail(2, &["skip", "--lsn", "0/1"]).await;
     assert!(refusal.contains(lsn), "{refusal}");
-    pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.succeed(&["skip", "--lsn", lsn]).await;
+    pipeline.spawn_consumer().expect_event("table_out_of_sync");
     lsn.to_owned()
 }
 
@@ -73,7 +62,7 @@ async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
     let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a')")
         .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     subscriber
         .run("UPDATE t SET id = 2, v = 'secret here'")
         .await;
@@ -81,7 +70,7 @@ async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
     pipeline
         .consumer()
         .expect_in_log("_missing")
-        .expect_in_log(event("row_missing"));
+        .expect_event("row_missing");
     publisher
         .run("UPDATE t SET v = 'secret'; DELETE FROM t")
         .await;
@@ -90,14 +79,14 @@ async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
         .await;
     publisher.run("INSERT INTO t VALUES (4, 'after')").await;
     let lsn = skip_error(&mut pipeline, 27, "conflict=insert_exists").await;
-    until_holds(&subscriber, "SELECT count(*) > 1 FROM t").await;
+    subscriber.await_true("SELECT count(*) > 1 FROM t").await;
     assert_eq!(
         rows(&subscriber, "t").await,
         "(2,\"secret here\") (4,after)"
     );
     let kept = "(SELECT change -> 'new' ->> 'v' FROM walbraid.skipped_changes)";
     assert_eq!(rows(&subscriber, kept).await, "(\"secret there\") (é😀)");
-    pipeline.run(&["skip", "--lsn", &lsn]).await.expect(2);
+    pipeline.exit_with(2, &["skip", "--lsn", &lsn]).await;
 
     let records = recorded(&pipeline).await;
     let expected = [
@@ -112,22 +101,18 @@ async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
     assert_eq!(records[2]["remote_row"]["v"], "secret there");
     assert_eq!(records[2]["remote_commit_lsn"], lsn);
     let text = pipeline
-        .run(&["conflicts", "--type", "insert_exists"])
+        .succeed(&["conflicts", "--type", "insert_exists"])
         .await
-        .expect(0)
         .stdout;
-    assert!(
-        text.contains("secret here") && !text.contains("_missing"),
-        "{text}"
-    );
+    text.assert_has(&["secret here"]);
+    text.assert_lacks(&["_missing"]);
     pipeline.terminate().await;
 }
 
 /// A migration tool seeds both databases with rows that collide in one or more unique indexes.
 #[tokio::test]
 async fn seeded_rows_are_resolved_by_type_and_table() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE history (rank int PRIMARY KEY, version text UNIQUE, side text);
          CREATE TABLE kept (id int, side text, g int GENERATED ALWAYS AS (-id) STORED UNIQUE);
          CREATE TABLE \"it's 100%\" (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -138,7 +123,7 @@ async fn seeded_rows_are_resolved_by_type_and_table() {
          CREATE TABLE leaf PARTITION OF parted (UNIQUE (id)) DEFAULT",
     )
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher
         .run("ALTER PUBLICATION everything SET (publish_via_partition_root)")
         .await;
@@ -155,8 +140,7 @@ async fn seeded_rows_are_resolved_by_type_and_table() {
             "insert_exists",
             "keep_local",
         );
-    let mut pipeline = bed.set_up(&config).await;
-    pipeline.start_producer();
+    let mut pipeline = bed.produce_with(&config).await;
     pipeline.config = bed.write(
         config.text("metrics", "listen", &address.to_string()),
         "served",

@@ -8,11 +8,12 @@ mod unfinished_switch;
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::process::{Process, run};
+use walbraid_tests::text::AssertText;
 
 #[tokio::test]
 async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_column() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher
         .run(&format!(
             "CREATE TABLE old (id serial PRIMARY KEY); ALTER TABLE old RENAME TO t;
@@ -27,13 +28,10 @@ async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_col
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
     let command = ["cutover", "--quiet-period", "0", "--verify"];
-    let refusal = pipeline.run(&command).await.expect(8).stdout;
+    let refusal = pipeline.exit_with(8, &command).await.stdout;
     assert!(refusal.contains("public.t was not compared"), "{refusal}");
 
-    assert!(
-        refusal.contains("[--accept sequence:public.invoice]"),
-        "{refusal}"
-    );
+    refusal.assert_has(&["[--accept sequence:public.invoice]"]);
     assert!(!refusal.contains("sequence:public.unused"), "{refusal}");
 
     let waivers = [
@@ -43,11 +41,11 @@ async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_col
     ];
     let command = [&command[..], &waivers].concat();
     publisher.run("BEGIN; TRUNCATE t").await;
-    let refusal = pipeline.run(&command).await.expect(8).stdout;
+    let refusal = pipeline.exit_with(8, &command).await.stdout;
     assert!(refusal.contains("NOT safe"), "{refusal}");
     publisher.run("ROLLBACK").await;
 
-    pipeline.run(&command).await.expect(0);
+    pipeline.succeed(&command).await;
     assert_eq!(subscriber.value("SELECT nextval('t_id_seq')").await, "11");
     pipeline.await_end().await;
 }
@@ -55,7 +53,7 @@ async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_col
 #[tokio::test]
 async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(
         "CREATE TABLE t (id serial PRIMARY KEY); CREATE SEQUENCE pooled INCREMENT 50;
          CREATE UNLOGGED TABLE basket (id int); CREATE UNLOGGED TABLE empty (id int);
@@ -83,13 +81,10 @@ async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
              UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'broken'::regclass",
         )
         .await;
-    pipeline
-        .run(&["cutover", "--accept=writes"])
-        .await
-        .expect(2);
+    pipeline.exit_with(2, &["cutover", "--accept=writes"]).await;
     let open = bed.publisher().await;
     open.run("BEGIN; INSERT INTO t VALUES (-1)").await;
-    let rehearsal = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
+    let rehearsal = pipeline.exit_with(8, &["cutover", "--check"]).await.stdout;
     let mut command = vec!["cutover", "--quiet-period=0", "--accept", "schema"];
     for obstacle in [
         "index:public.broken",
@@ -98,32 +93,27 @@ async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
         "sequence:far.code",
         "materialized-view:public.absent",
     ] {
-        assert!(
-            rehearsal.contains(&format!("[--accept {obstacle}]")),
-            "{rehearsal}"
-        );
+        rehearsal.assert_has(&[&format!("[--accept {obstacle}]")]);
         command.extend(["--accept", obstacle]);
     }
     let json = pipeline
-        .run(&["cutover", "--check", "--json"])
+        .exit_with(8, &["cutover", "--check", "--json"])
         .await
-        .expect(8)
-        .stdout;
-    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+        .json();
     let mut obstacles = json["obstacles"].as_array().unwrap().iter();
     assert!(obstacles.any(|one| one["kind"] == "index" && one["name"] == "public.broken"));
     let waived = [&command[..], &["--check"]].concat();
-    let rehearsal = pipeline.run(&waived).await.expect(0).stdout;
+    let rehearsal = pipeline.succeed(&waived).await.stdout;
     assert!(!rehearsal.contains("safe to switch"), "{rehearsal}");
-    pipeline.run(&command).await.expect(8);
+    pipeline.exit_with(8, &command).await;
     let untouched = "SELECT NOT is_called AND n = 0 FROM t_id_seq, b_inner";
-    assert!(subscriber.holds(untouched).await);
+    subscriber.assert_true(untouched).await;
     let check = pipeline.run(&["check"]).await.stdout;
     let remedy = check.lines().find(|line| line.contains("SELECT setval"));
     subscriber.run(remedy.unwrap()).await;
 
     open.run("ROLLBACK").await;
-    let report = pipeline.run(&command).await.expect(0).stdout;
+    let report = pipeline.succeed(&command).await.stdout;
     assert!(report.contains("accepted  large objects"), "{report}");
     let next = "SELECT (nextval('t_id_seq'), nextval('pooled'), n) FROM a_outer";
     assert_eq!(subscriber.value(next).await, "(2,101,2)");
@@ -137,8 +127,7 @@ mod long {
 
     #[tokio::test]
     async fn tables_that_were_never_copied_are_refused_only_if_they_lack_rows() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE TABLE seeded (id int PRIMARY KEY); INSERT INTO seeded VALUES (0);
              CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id);
              CREATE TABLE part PARTITION OF parted DEFAULT;
@@ -162,7 +151,7 @@ mod long {
 
         let blocker = bed.subscriber().await;
         blocker.run("BEGIN; LOCK seeded").await;
-        let locked = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
+        let locked = pipeline.exit_with(8, &["cutover", "--check"]).await.stdout;
         assert!(locked.contains("holds a lock"), "{locked}");
         blocker.run("COMMIT").await;
 
@@ -187,9 +176,9 @@ mod long {
         }
 
         let resync = ["resync", "seeded", "parted", "--yes"];
-        pipeline.run(&resync).await.expect(0);
+        pipeline.succeed(&resync).await;
         let accepting = [&cutover[..], &["--accept=rows:public.sampled"]].concat();
-        pipeline.run(&accepting).await.expect(0);
+        pipeline.succeed(&accepting).await;
         let subscriber = bed.subscriber().await;
         assert_eq!(subscriber.value("SELECT count(*) FROM seeded").await, "101");
         pipeline.await_end().await;
@@ -197,34 +186,23 @@ mod long {
 
     #[tokio::test]
     async fn a_sequence_that_is_ahead_goes_back_if_a_check_refuses_its_values() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id serial PRIMARY KEY CHECK (id < 1000))")
-            .await;
+        let bed = Bed::bare_with("CREATE TABLE t (id serial PRIMARY KEY CHECK (id < 1000))").await;
         let subscriber = bed.subscriber().await;
         subscriber.run("SELECT setval('t_id_seq', 5000)").await;
         let mut pipeline = bed.pipeline().await;
-        bed.publisher()
-            .await
-            .run("INSERT INTO t DEFAULT VALUES")
-            .await;
+        bed.run_on_publisher("INSERT INTO t DEFAULT VALUES").await;
         pipeline.catch_up().await;
-        pipeline
-            .run(&["cutover", "--quiet-period=0"])
-            .await
-            .expect(0);
-        assert_eq!(
-            subscriber
-                .value("INSERT INTO t DEFAULT VALUES RETURNING id")
-                .await,
-            "2"
-        );
+        pipeline.succeed(&["cutover", "--quiet-period=0"]).await;
+        subscriber
+            .assert_value("INSERT INTO t DEFAULT VALUES RETURNING id", "2")
+            .await;
         pipeline.await_end().await;
     }
 
     #[tokio::test]
     async fn a_migration_with_the_grants_of_init_can_be_reversed() {
         let bed = Bed::new().await.bare();
-        let (old, new) = (bed.publisher().await, bed.subscriber().await);
+        let (old, new) = bed.sessions().await;
         let (name, owner) = (&bed.name, format!("{}_owner", bed.name));
         bed.both(&format!(
             "CREATE USER {name} IN ROLE auth_trust; CREATE ROLE {owner}"
@@ -277,7 +255,7 @@ mod long {
         assert_eq!(process.end().await, 0);
         let prepared = "SELECT count = 1 AND (SELECT reltuples = 1 FROM pg_class
                         WHERE oid = 'app.t'::regclass) FROM app.total";
-        assert!(new.holds(prepared).await);
+        new.assert_true(prepared).await;
 
         new.run(&format!(
             "REASSIGN OWNED BY {name} TO {owner}; REVOKE {owner} FROM {name}"

@@ -18,7 +18,6 @@ mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::config::Config;
     use walbraid_tests::connect::{ConnectWorker, ConnectorConfig};
-    use walbraid_tests::log::event;
     use walbraid_tests::oracle;
     use walbraid_tests::process::{Process, run};
     use walbraid_tests::wait::until;
@@ -209,7 +208,7 @@ mod long {
             .with("transforms.route.replacement", "dbz_$1");
         let debezium = DebeziumSource::start(&bed, &connector).await;
         let (pipeline, mut process) = start_export(&bed, &config).await;
-        process.expect_in_log(event("no_replica_identity"));
+        process.expect_event("no_replica_identity");
 
         // A TRUNCATE without an event is a listed difference, which `repair` compares at a sink.
         let has_truncates = theirs.contains(&("skipped.operations", "none")) && own.is_none();
@@ -363,8 +362,7 @@ mod long {
 
     /// Waits until the sink that has the bed's name has made the subscriber equal.
     pub(super) async fn await_equal_sink(bed: &Bed, worker: &ConnectWorker) {
-        let publisher = bed.publisher().await;
-        let subscriber = bed.subscriber().await;
+        let (publisher, subscriber) = bed.sessions().await;
         let deadline = tokio::time::Instant::now() + DEADLINE / 2;
         until("the sink has applied all events", DEADLINE, async || {
             worker.is_running(&bed.name).await;

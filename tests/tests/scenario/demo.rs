@@ -6,7 +6,8 @@ use std::path::Path;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Outcome, Process, run, run_under, signal_process};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 /// A schema of the demo's name that somebody else made.
 const FOREIGN: &str = "CREATE SCHEMA walbraid_demo; CREATE TABLE walbraid_demo.theirs (id int)";
@@ -58,9 +59,7 @@ async fn run_demo(bed: &Bed, options: &str) -> String {
     let mut arguments: Vec<&str> = servers.iter().map(String::as_str).collect();
     arguments.extend(options.split(' '));
     let Outcome { stdout, stderr, .. } = run(Path::new("none"), &arguments).await.expect(0);
-    for text in ["kill -9", "both sides are equal"] {
-        assert!(stdout.contains(text), "{stdout}");
-    }
+    stdout.assert_has(&["kill -9", "both sides are equal"]);
     assert!(!stdout.to_lowercase().contains("warn"), "{stdout}");
     assert_eq!(stderr, "", "{stdout}");
     assert_nothing_prepared(bed).await;
@@ -96,7 +95,7 @@ async fn the_demo_shows_a_prepared_transaction_parallel_apply_and_the_offset() {
 #[tokio::test]
 async fn a_schema_that_the_demo_did_not_make_is_refused_and_left_alone() {
     let bed = Bed::new().await.bare();
-    bed.publisher().await.run(FOREIGN).await;
+    bed.run_on_publisher(FOREIGN).await;
     let said = demo(&bed, &[]).await.expect(2).stderr;
     assert!(said.contains("was not created by the demo"), "{said}");
     let publisher = bed.publisher().await;
@@ -106,11 +105,10 @@ async fn a_schema_that_the_demo_did_not_make_is_refused_and_left_alone() {
 
 #[tokio::test]
 async fn a_demo_leaves_the_stream_alone_that_the_shell_names() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     run(&config, &["setup"]).await.expect(0);
-    bed.subscriber().await.run(FOREIGN).await;
+    bed.run_on_subscriber(FOREIGN).await;
     let variables = [
         ("WALBRAID_STREAM", bed.name.as_str()),
         ("WALBRAID_PUBLISHER_SLOT", &bed.name),
@@ -130,9 +128,9 @@ async fn told_to_end(bed: &Bed, when: &str) {
     let mut demo = Process::start(Path::new("none"), &arguments);
     let publisher = bed.publisher().await;
     let slots = "SELECT count(*) FROM pg_replication_slots s WHERE slot_name = 'walbraid_demo'";
-    until("the demo has come so far", PATIENCE, async || {
+    eventually("the demo has come so far", async || {
         let there = format!("{slots} AND {when}");
-        (publisher.value(&there).await == "1").then_some(())
+        publisher.value(&there).await == "1"
     })
     .await;
     signal_process(demo.pid(), "TERM");

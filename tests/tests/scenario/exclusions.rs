@@ -22,7 +22,7 @@ const TABLES: &str = "
 
 async fn create_tables(bed: &Bed) {
     let tables = TABLES.replace("walbraid", walbraid_tests::bed::PUBLICATION);
-    bed.publisher().await.run(&tables).await;
+    bed.run_on_publisher(&tables).await;
 }
 
 /// A replica with the default features.
@@ -55,7 +55,7 @@ async fn read_status(pipeline: &Pipeline) -> Value {
 async fn excluded_data_stays_on_the_publisher_while_the_application_migrates() {
     let bed = Bed::new().await.bare();
     create_tables(&bed).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let pipeline = bed.set_up(&configure_replica(&bed)).await;
     let reader = StockReader::start(&bed);
     let process = Process::start(&pipeline.config, &["run"]);
@@ -94,10 +94,9 @@ async fn excluded_data_stays_on_the_publisher_while_the_application_migrates() {
     assert_eq!(subscriber.value(rows).await, "(1,plain,1) (2,plain,1)");
     let columns = "SELECT string_agg(table_name || '.' || column_name, ' ' ORDER BY table_name)
         FROM information_schema.columns WHERE table_schema = 'public' AND table_name <> 'orders'";
-    assert_eq!(
-        subscriber.value(columns).await,
-        "coupons.id gifts.id later.id notes.note"
-    );
+    subscriber
+        .assert_value(columns, "coupons.id gifts.id later.id notes.note")
+        .await;
     let excluded = json!([
         "public.accounts",
         "public.coupons.card",
@@ -110,9 +109,9 @@ async fn excluded_data_stays_on_the_publisher_while_the_application_migrates() {
         "public.orders.upper_card"
     ]);
     assert_eq!(read_status(&pipeline).await["excluded"], excluded);
-    pipeline.run(&["check"]).await.expect(0);
-    pipeline.run(&["schema", "diff"]).await.expect(0);
-    let verified = pipeline.run(&["verify"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
+    pipeline.succeed(&["schema", "diff"]).await;
+    let verified = pipeline.succeed(&["verify"]).await;
     assert!(!(verified.stdout + &verified.stderr).contains("not compared"));
     let rehearsal = pipeline.run(&["cutover", "--check"]).await;
     let report = rehearsal.stdout + &rehearsal.stderr;
@@ -129,6 +128,7 @@ async fn excluded_data_stays_on_the_publisher_while_the_application_migrates() {
 
 mod long {
     use walbraid_tests::process::run;
+    use walbraid_tests::text::AssertText;
 
     use super::*;
     use crate::export::alone;
@@ -143,14 +143,11 @@ mod long {
         pipeline.catch_up().await;
         process.terminate().await;
         bed.write(&configure_whole_replica(&bed), "walbraid");
-        pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+        pipeline.succeed(&["schema", "apply", "--yes"]).await;
         let process = Process::start(&pipeline.config, &["run"]);
-        bed.publisher()
-            .await
-            .run("INSERT INTO orders (note) VALUES ('later')")
+        bed.run_on_publisher("INSERT INTO orders (note) VALUES ('later')")
             .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
         process.kill().await;
     }
 
@@ -161,7 +158,7 @@ mod long {
         let create = "CREATE TABLE root (id int PRIMARY KEY) PARTITION BY LIST (id);
             CREATE TABLE part PARTITION OF root DEFAULT;
             CREATE PUBLICATION roots FOR ALL TABLES WITH (publish_via_partition_root)";
-        bed.publisher().await.run(create).await;
+        bed.run_on_publisher(create).await;
         for (key, pattern, expected) in [
             ("exclude_tables", "public.login", "matches no table"),
             ("exclude_columns", "orders.card", "matches no column"),
@@ -181,12 +178,12 @@ mod long {
                 .text("publisher", "publication", "roots")
                 .text("publisher", key, pattern);
             let pipeline = bed.not_set_up(&config);
-            assert_has(&pipeline.run(&["setup"]).await.stops(2), &[expected]);
+            assert_has(&pipeline.fail(2, &["setup"]).await, &[expected]);
             assert_has(&pipeline.run(&["check"]).await.stdout, &[expected]);
         }
         let tables = "CREATE TABLE orders (id int PRIMARY KEY, note text, card text NOT NULL);
             CREATE TABLE root (id int PRIMARY KEY); CREATE TABLE part (id int PRIMARY KEY)";
-        bed.subscriber().await.run(tables).await;
+        bed.run_on_subscriber(tables).await;
         let refusal = bed
             .not_set_up(&configure_replica(&bed))
             .run(&["setup"])
@@ -229,14 +226,13 @@ mod long {
         create_tables(&bed).await;
         let mut config = alone(&bed);
         config.text("export", "exclude_columns", "public.*.pin*");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = Process::start(&pipeline.config, &["export"]);
         pipeline.catch_up().await;
         let migration = "CREATE TABLE cards (id int PRIMARY KEY, pin text);
             INSERT INTO cards VALUES (1, 'a'); ALTER TABLE cards RENAME pin TO code;
             INSERT INTO cards VALUES (2, 'b')";
-        bed.publisher().await.run(migration).await;
+        bed.run_on_publisher(migration).await;
         let refusal = || event("export_stopped").with("of table public.cards, which is hidden");
         exporter
             .expect_in_log(refusal())
@@ -247,11 +243,10 @@ mod long {
         bed.write(&alone(&bed), "walbraid");
         pipeline.restart_producer().await;
         let mut exporter = Process::start(&pipeline.config, &["export"]);
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         pipeline.catch_up().await;
         assert_adds_up(&bed, &["cards"]).await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -263,8 +258,7 @@ mod long {
         config
             .text("export", "include_tables", "public.orders")
             .text("export", "exclude_columns", "public.orders.*card");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let exporter = Process::start(&pipeline.config, &["export"]);
         pipeline.catch_up().await;
         exporter.terminate().await;
@@ -295,18 +289,11 @@ mod long {
         );
         pipeline.restart_producer().await;
         let mut exporter = Process::start(&pipeline.config, &["export"]);
-        exporter.expect_in_log(event("export_incomplete"));
-        let marks = pipeline
-            .run(&["wait", "--timeout", "55"])
-            .await
-            .expect(0)
-            .stderr;
-        assert!(
-            marks.contains("withheld a message") && !marks.contains("orders"),
-            "{marks}"
-        );
+        exporter.expect_event("export_incomplete");
+        let marks = pipeline.succeed(&["wait", "--timeout", "55"]).await.stderr;
+        marks.assert_has(&["withheld a message"]);
+        marks.assert_lacks(&["orders"]);
         assert_adds_up(&bed, &["orders", "logins"]).await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

@@ -33,7 +33,6 @@ use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::committed::CommittedReader;
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::registry::set_compatibility;
 use walbraid_tests::topic::Topic;
@@ -71,21 +70,16 @@ fn start(pipeline: &Pipeline, command: &str) -> Process {
 }
 
 async fn wait(pipeline: &Pipeline) -> String {
-    pipeline
-        .run(&["wait", "--timeout", "55"])
-        .await
-        .expect(0)
-        .stderr
+    pipeline.succeed(&["wait", "--timeout", "55"]).await.stderr
 }
 
 async fn status(pipeline: &Pipeline) -> Value {
-    let status = pipeline.run(&["status", "--json"]).await.expect(0);
-    status.stdout.parse::<Value>().unwrap()["export"].take()
+    pipeline.succeed(&["status", "--json"]).await.json()["export"].take()
 }
 
 fn start_marking(pipeline: &Pipeline, command: &str) -> Process {
     let mut process = start(pipeline, command);
-    process.expect_in_log(event("export_incomplete"));
+    process.expect_event("export_incomplete");
     process
 }
 
@@ -162,9 +156,9 @@ async fn a_stream_without_a_subscriber_exports_existing_rows_and_then_changes() 
         .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a'), (2, 'b')"))
         .await;
     let pipeline = bed.not_set_up(&alone(&bed));
-    pipeline.run(&["check"]).await.expect(0);
-    pipeline.run(&["setup"]).await.expect(0);
-    let again = pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
+    pipeline.succeed(&["setup"]).await;
+    let again = pipeline.succeed(&["setup"]).await;
     assert!(again.stdout.contains("already set up"), "{}", again.stdout);
     assert_eq!(status(&pipeline).await["state"], "down");
     publisher.run("UPDATE t SET v = 'c' WHERE id = 2").await;
@@ -182,19 +176,18 @@ async fn a_stream_without_a_subscriber_exports_existing_rows_and_then_changes() 
     assert_eq!(events(&bed, "t").await, expected);
     assert_adds_up(&bed, &["t"]).await;
     assert_eq!(status(&pipeline).await["state"], "running");
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
     assert!(
         pipeline
-            .run(&["teardown"])
+            .fail(31, &["teardown"])
             .await
-            .stops(31)
             .contains("is running")
     );
 
     process.terminate().await;
-    pipeline.run(&["status", "--check"]).await.expect(4);
+    pipeline.exit_with(4, &["status", "--check"]).await;
     publisher.until_free(&bed.name).await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.succeed(&["teardown"]).await;
     assert!(!has_slot(&bed).await && !bed.topic.exists().await);
     assert_eq!(events(&bed, "t").await, expected);
 }
@@ -254,7 +247,7 @@ mod long {
         bed.assert_equal().await;
         process.terminate().await;
         publisher.until_free(&bed.name).await;
-        let removed = pipeline.run(&["teardown"]).await.expect(0).stdout;
+        let removed = pipeline.succeed(&["teardown"]).await.stdout;
         assert!(
             removed.contains(".export.") && !has_slot(&bed).await,
             "{removed}"
@@ -293,10 +286,9 @@ mod long {
             .run("ALTER PUBLICATION some_tables ADD TABLE late")
             .await;
         pipeline
-            .run(&["export", "--again", "nothing"])
-            .await
-            .expect(2);
-        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+            .exit_with(2, &["export", "--again", "nothing"])
+            .await;
+        pipeline.succeed(&["export", "--again", "t"]).await;
         wait(&pipeline).await;
         publisher
             .run("UPDATE t SET v = 'b'; UPDATE late SET v = 'b'")
@@ -307,27 +299,26 @@ mod long {
 
         publisher.run("DROP TABLE p1").await;
         process
-            .expect_in_log(event("export_incomplete"))
-            .wait_for_log(event("export_incomplete"))
+            .expect_event("export_incomplete")
+            .await_event("export_incomplete")
             .await;
         assert!(
             wait(&pipeline)
                 .await
                 .contains("partition public.p1 was dropped")
         );
-        pipeline.run(&["check"]).await.expect(4);
+        pipeline.exit_with(4, &["check"]).await;
         pipeline
-            .run(&["export", "--clear-mark", "public.p"])
-            .await
-            .expect(0);
+            .succeed(&["export", "--clear-mark", "public.p"])
+            .await;
         let again = ["export", "--again", "*", "--yes"];
-        let refusal = pipeline.run(&again[..3]).await.expect(2).stderr;
+        let refusal = pipeline.exit_with(2, &again[..3]).await.stderr;
         assert!(refusal.contains("rows of public.p that"), "{refusal}");
         assert!(!wait(&pipeline).await.contains(MARKED));
-        pipeline.run(&again[..3]).await.expect(2);
-        pipeline.run(&again).await.expect(0);
+        pipeline.exit_with(2, &again[..3]).await;
+        pipeline.succeed(&again).await;
         wait(&pipeline).await;
-        pipeline.run(&again[..3]).await.expect(0);
+        pipeline.succeed(&again[..3]).await;
         process.terminate().await;
         publisher.run(&format!("DROP ROLE {role}")).await;
     }
@@ -335,8 +326,7 @@ mod long {
     #[tokio::test]
     async fn a_subscriber_and_an_export_share_a_slot_until_both_have_left() {
         for is_export_first in [true, false] {
-            let bed = Bed::new().await.bare();
-            bed.both(TABLE).await;
+            let bed = Bed::bare_with(TABLE).await;
             let mut subscriber = bed.config();
             subscriber.text("snapshot", "mode", "initial");
             let export = bed.write(&alone(&bed), "export");
@@ -389,8 +379,7 @@ mod long {
         config
             .text("export", "snapshot", "never")
             .set("publisher", "two_phase", true);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let gid = format!("'{} early'", bed.name);
         publisher.run("INSERT INTO t VALUES (2, 'passed')").await;
         publisher
@@ -416,8 +405,7 @@ mod long {
         let exporter = start(&pipeline, "export");
         wait(&pipeline).await;
         assert_eq!(events(&bed, "t").await, ["c 3 a", "c 4 b"]);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]

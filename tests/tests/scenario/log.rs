@@ -58,8 +58,7 @@ fn changes(envelopes: &[Value]) -> Vec<Value> {
 
 #[tokio::test]
 async fn an_independent_reader_reads_every_record_and_every_row() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         r#"CREATE TABLE "T t" (id int PRIMARY KEY, s int2, l int8, f float4, d float8, b bool,
                y bytea, t text, n numeric, "ä" text);
            ALTER TABLE "T t" ALTER t SET STORAGE EXTERNAL"#,
@@ -76,8 +75,7 @@ async fn an_independent_reader_reads_every_record_and_every_row() {
                SELECT pg_logical_emit_message(true, 'prefix', 'content')"#,
         )
         .await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
 
     let records = bed.topic.records().await;
     for record in &records {
@@ -138,8 +136,7 @@ async fn an_independent_reader_reads_every_record_and_every_row() {
 
 #[tokio::test]
 async fn each_link_names_the_one_before_it() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     for id in 0..50 {
@@ -148,8 +145,7 @@ async fn each_link_names_the_one_before_it() {
             pipeline.restart_producer().await;
         }
     }
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
 
     let records = bed.topic.records().await;
     let registry = bed.stack.addresses.registry_url.clone();

@@ -18,8 +18,7 @@ use self::cases::{Case, list_cases};
 
 /// The stored marks, each as `schema.table:cause`.
 async fn marks(pipeline: &Pipeline) -> BTreeSet<String> {
-    let status = pipeline.run(&["status", "--json"]).await;
-    let status: Value = serde_json::from_str(&status.stdout).unwrap();
+    let status = pipeline.run(&["status", "--json"]).await.json();
     let text = |mark: &Value| {
         let [table, cause] = ["table", "cause"].map(|key| mark[key].as_str().unwrap());
         format!("{table}:{cause}")
@@ -42,18 +41,14 @@ async fn until_marks(pipeline: &Pipeline, expected: &[&str]) {
 }
 
 fn start(pipeline: &mut Pipeline) {
-    pipeline.start_producer();
-    pipeline.producer().expect_in_log(event("table_replaced"));
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.spawn_producer().expect_event("table_replaced");
+    pipeline.spawn_consumer().expect_event("table_out_of_sync");
 }
 
 /// Runs all cases, and returns the marks found and the marks expected.
 async fn run_cases(is_running: bool) -> [BTreeSet<String>; 2] {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run(cases::PUBLICATIONS).await;
     for Case { name, before, .. } in list_cases() {
         let tables = format!(
@@ -136,7 +131,7 @@ async fn invoices(bed: &Bed) -> Config {
         .await;
     let publish = "DROP PUBLICATION everything; CREATE PUBLICATION everything FOR TABLE customer;
                    INSERT INTO invoice SELECT generate_series(1, 30)";
-    bed.publisher().await.run(publish).await;
+    bed.run_on_publisher(publish).await;
     bed.config()
 }
 
@@ -165,13 +160,11 @@ async fn report_and_clear(bed: Bed) {
     let mut pipeline = bed.set_up(&config).await;
     start(&mut pipeline);
     pipeline.catch_up().await;
-    bed.publisher().await.run(ADD_INVOICE).await;
-    bed.publisher()
-        .await
-        .run("INSERT INTO invoice VALUES (31)")
+    bed.run_on_publisher(ADD_INVOICE).await;
+    bed.run_on_publisher("INSERT INTO invoice VALUES (31)")
         .await;
     let words = "table public.invoice is out of sync";
-    let waited = pipeline.run(&["wait"]).await.expect(0).stderr;
+    let waited = pipeline.succeed(&["wait"]).await.stderr;
     assert!(waited.contains(words), "{waited}");
     pipeline
         .consumer()
@@ -182,10 +175,9 @@ async fn report_and_clear(bed: Bed) {
     pipeline.start_producer();
     config.text("metrics", "listen", &address.to_string());
     pipeline.config = bed.write(&config, "metrics");
-    pipeline.start_consumer();
     pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"))
+        .spawn_consumer()
+        .expect_event("table_out_of_sync")
         .wait_for_log(event("table_out_of_sync").with("table public.invoice "))
         .await;
     until_metric(address, "1").await;
@@ -194,25 +186,17 @@ async fn report_and_clear(bed: Bed) {
         assert!(report.contains(words), "{report}");
     }
     pipeline
-        .run(&["mark-synced", "public.invoice", "public.typo"])
-        .await
-        .expect(2);
-    until_marks(&pipeline, &["public.invoice:added"]).await;
-    bed.subscriber()
-        .await
-        .run("INSERT INTO invoice SELECT generate_series(1, 30)")
+        .exit_with(2, &["mark-synced", "public.invoice", "public.typo"])
         .await;
-    pipeline
-        .run(&["mark-synced", "public.invoice"])
-        .await
-        .expect(0);
+    until_marks(&pipeline, &["public.invoice:added"]).await;
+    bed.run_on_subscriber("INSERT INTO invoice SELECT generate_series(1, 30)")
+        .await;
+    pipeline.succeed(&["mark-synced", "public.invoice"]).await;
     until_metric(address, "0").await;
 
     // Reading the same inventories again does not bring the mark back.
     pipeline.restart_consumer().await;
-    bed.publisher()
-        .await
-        .run("INSERT INTO invoice VALUES (32)")
+    bed.run_on_publisher("INSERT INTO invoice VALUES (32)")
         .await;
     pipeline.catch_up().await;
     assert_eq!(marks(&pipeline).await, BTreeSet::new());
@@ -227,8 +211,7 @@ async fn a_mark_is_reported_everywhere_until_it_is_cleared() {
 
 #[tokio::test]
 async fn the_same_ddl_on_the_subscriber_clears_the_mark() {
-    let bed = Bed::new().await.bare();
-    bed.both(cases::TABLES).await;
+    let bed = Bed::bare_with(cases::TABLES).await;
     let publisher = bed.publisher().await;
     publisher
         .run("ALTER PUBLICATION everything SET (publish_via_partition_root)")
@@ -247,17 +230,14 @@ async fn the_same_ddl_on_the_subscriber_clears_the_mark() {
         "public.ü'x:moved",
     ];
     until_marks(&pipeline, &expected).await;
-    bed.subscriber().await.run(ddl).await;
+    bed.run_on_subscriber(ddl).await;
     until_marks(&pipeline, &[]).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
-    let bed = Bed::new().await.bare();
-    bed.both(cases::TABLES).await;
+    let bed = Bed::bare_with(cases::TABLES).await;
     let mut config = invoices(&bed).await;
     let (publisher, role) = (bed.publisher().await, &bed.name);
     publisher
@@ -276,8 +256,7 @@ async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
     );
     config.set("consumer", "exclude_tables", r#"["public.a"]"#);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
 
     bed.both("CREATE TABLE new PARTITION OF root DEFAULT").await;
     publisher
@@ -286,10 +265,7 @@ async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
     let report = pipeline.run(&["check"]).await.stdout;
     assert!(report.contains("public.invoice is out of sync"), "{report}");
     start(&mut pipeline);
-    pipeline
-        .consumer()
-        .wait_for_log(event("table_out_of_sync"))
-        .await;
+    pipeline.consumer().await_event("table_out_of_sync").await;
     assert_eq!(
         Vec::from_iter(marks(&pipeline).await),
         ["public.invoice:added"]
@@ -303,11 +279,11 @@ async fn a_mark_follows_its_table_to_a_new_name() {
     let bed = Bed::new().await.bare();
     let mut pipeline = bed.set_up(&invoices(&bed).await).await;
     start(&mut pipeline);
-    bed.publisher().await.run(ADD_INVOICE).await;
+    bed.run_on_publisher(ADD_INVOICE).await;
     until_marks(&pipeline, &["public.invoice:added"]).await;
     let rename = "ALTER TABLE invoice RENAME TO bill";
-    bed.subscriber().await.run(rename).await;
-    bed.publisher().await.run(rename).await;
+    bed.run_on_subscriber(rename).await;
+    bed.run_on_publisher(rename).await;
     until_marks(&pipeline, &["public.bill:added"]).await;
     pipeline.terminate().await;
 }
@@ -338,18 +314,15 @@ async fn add_after_upgrade(bed: &Bed, pipeline: &mut Pipeline) {
         bed.topic.records().await.into_iter().find(is_inventory)
     })
     .await;
-    bed.publisher().await.run(ADD_INVOICE).await;
-    pipeline
-        .consumer()
-        .wait_for_log(event("table_out_of_sync"))
-        .await;
+    bed.run_on_publisher(ADD_INVOICE).await;
+    pipeline.consumer().await_event("table_out_of_sync").await;
 }
 
 #[tokio::test]
 async fn a_consumer_upgrades_a_schema_that_it_owns() {
     let bed = Bed::new().await.bare();
     let mut pipeline = bed.set_up(&invoices(&bed).await).await;
-    bed.subscriber().await.run(TO_VERSION_3).await;
+    bed.run_on_subscriber(TO_VERSION_3).await;
     add_after_upgrade(&bed, &mut pipeline).await;
     until_marks(&pipeline, &["public.invoice:added"]).await;
     pipeline.terminate().await;
@@ -377,7 +350,7 @@ async fn a_consumer_that_cannot_upgrade_the_schema_exits_until_its_owner_has() {
         &format!("postgresql://{role}:test@{server}"),
     );
     pipeline.config = bed.write(&config, "unprivileged");
-    let said = pipeline.run(&["consume"]).await.expect(37).stderr;
+    let said = pipeline.exit_with(37, &["consume"]).await.stderr;
     assert!(said.contains("could not upgrade schema"), "{said}");
     assert!(said.contains("as the owner of schema"), "{said}");
     let report = pipeline.run(&["check"]).await;
@@ -402,9 +375,7 @@ async fn a_consumer_that_cannot_upgrade_the_schema_exits_until_its_owner_has() {
 }
 
 mod long {
-    use super::{
-        ADD_INVOICE, Bed, PATIENCE, Stack, event, report_and_clear, start, until, until_marks,
-    };
+    use super::{ADD_INVOICE, Bed, PATIENCE, Stack, report_and_clear, start, until, until_marks};
 
     const MANY_TABLES: &str = "
         CREATE TABLE invoice (id int PRIMARY KEY);
@@ -416,7 +387,7 @@ mod long {
     #[tokio::test]
     async fn ddl_among_many_tables_marks_without_writing_the_whole_inventory() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both(MANY_TABLES).await;
         let publish = "DROP PUBLICATION everything; INSERT INTO invoice VALUES (1);
             CREATE PUBLICATION everything FOR TABLE root WITH (publish_via_partition_root)";
@@ -439,12 +410,10 @@ mod long {
         // A new consumer continues from the stored changes, so the cleared mark stays away.
         let is_stored = "SELECT convert_from(changes, 'UTF8') ~ 'invoice' IS TRUE
                          FROM walbraid.inventories";
-        crate::table_sync::until_true(&subscriber, is_stored).await;
+        subscriber.await_true(is_stored).await;
         assert_eq!(pipeline.run(&["mark-synced", "--all"]).await.code, 0);
         pipeline.restart_consumer().await;
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_event("table_out_of_sync");
         publisher.run("TRUNCATE part7").await;
         until_marks(&pipeline, &["public.root:truncated"]).await;
         assert_eq!(subscriber.value(select).await, of_producer);

@@ -7,7 +7,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 
 const SHOP: &str = "
 CREATE TABLE orders (id serial PRIMARY KEY);
@@ -31,12 +31,8 @@ pub(crate) fn replicate_everything(bed: &Bed) -> Config {
 /// Copies the publisher's schema and rows, and leaves both processes running.
 pub(crate) async fn start(bed: &Bed, config: &Config) -> Pipeline {
     let mut pipeline = bed.not_set_up(config);
-    pipeline
-        .run(&["setup", "--create-schema=all"])
-        .await
-        .expect(0);
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.succeed(&["setup", "--create-schema=all"]).await;
+    pipeline.start();
     pipeline.catch_up().await;
     pipeline
 }
@@ -53,21 +49,18 @@ pub(crate) async fn await_topic(bed: &Bed) {
 
 async fn stop_producer(bed: &Bed, pipeline: &mut Pipeline) {
     await_topic(bed).await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
 }
 
 async fn await_value(session: &Session, select: &str, expected: &str) {
-    until(select, PATIENCE, async || {
-        (session.value(select).await == expected).then_some(())
-    })
-    .await;
+    eventually(select, async || session.value(select).await == expected).await;
 }
 
 /// Promotes without a publisher, and returns the report.
 async fn promote(bed: &Bed, pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
     let lost = bed.lose_publisher();
     let command = [&["promote", "--json", &lost], options].concat();
-    serde_json::from_str(&pipeline.run(&command).await.expect(code).stdout).unwrap()
+    pipeline.exit_with(code, &command).await.json()
 }
 
 fn list_obstacles(report: &Value) -> Vec<String> {
@@ -85,26 +78,22 @@ fn list_obstacles(report: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn large_objects_and_scheduled_jobs_are_obstacles() {
-    let bed = Bed::new().await.bare();
-    let publisher = bed.publisher().await;
-    bed.both("CREATE TABLE files (id int PRIMARY KEY, content text)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE files (id int PRIMARY KEY, content text)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.consumer().expect_in_log("cron.job");
     pipeline.catch_up().await;
     promote(&bed, &pipeline, &["--check"], 0).await;
 
     // The subscriber knows pg_cron only by the name of its published table.
-    publisher
-        .run(
-            "INSERT INTO files VALUES (1, lo_from_bytea(0, 'text'));
+    bed.run_on_publisher(
+        "INSERT INTO files VALUES (1, lo_from_bytea(0, 'text'));
              CREATE SCHEMA cron; CREATE TABLE cron.job (jobid int PRIMARY KEY)",
-        )
-        .await;
-    until("the inventory arrives", PATIENCE, async || {
+    )
+    .await;
+    eventually("the inventory arrives", async || {
         let rehearsal = pipeline.run(&["promote", "--check", "--json"]).await;
         let obstacles = list_obstacles(&rehearsal.stdout.parse().unwrap());
-        (obstacles == ["large-objects:", "job:"]).then_some(())
+        obstacles == ["large-objects:", "job:"]
     })
     .await;
     pipeline.terminate().await;
@@ -116,7 +105,7 @@ async fn large_objects_and_scheduled_jobs_are_obstacles() {
 #[tokio::test]
 async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run(SHOP).await;
     publisher
         .run(
@@ -124,7 +113,7 @@ async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
         )
         .await;
     let mut pipeline = start(&bed, &replicate_everything(&bed)).await;
-    let refusal = pipeline.run(&["promote"]).await.stops(2);
+    let refusal = pipeline.fail(2, &["promote"]).await;
     assert!(refusal.contains("walbraid cutover"), "{refusal}");
     let rehearsal = promote(&bed, &pipeline, &["--check"], 0).await;
     assert_eq!(
@@ -132,7 +121,7 @@ async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
         (&json!(true), &json!(false))
     );
 
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     for _ in 0..20 {
         publisher.run(ORDER).await;
     }
@@ -154,15 +143,15 @@ async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
     // The publisher comes back.
     pipeline.start_producer();
     stop_producer(&bed, &mut pipeline).await;
-    let refusal = pipeline.run(&["consume"]).await.stops(31);
+    let refusal = pipeline.fail(31, &["consume"]).await;
     assert!(refusal.contains("has been promoted"), "{refusal}");
     let state = "SELECT (last_value, (TABLE total), (SELECT min(id) FROM orders)) FROM invoice";
     let before = subscriber.value(state).await;
-    let repeated = pipeline.run(&["promote"]).await.expect(0).stdout;
+    let repeated = pipeline.succeed(&["promote"]).await.stdout;
     assert_eq!(subscriber.value(state).await, before);
     let (_, command) = repeated.split_once("`walbraid ").unwrap();
     let command = Vec::from_iter(command.split('`').next().unwrap().split(' '));
-    let lost = pipeline.run(&command).await.expect(0).stdout;
+    let lost = pipeline.succeed(&command).await.stdout;
     assert!(
         lost.contains("id=-7") && lost.matches("INSERT").count() == 1,
         "{lost}"
@@ -171,6 +160,7 @@ async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
 
 mod long {
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::text::AssertText;
 
     use super::*;
 
@@ -178,7 +168,7 @@ mod long {
     async fn parked_changes_are_applied_or_named() {
         // The open transaction would hold up the copies of other tests.
         let bed = Bed::on(Stack::exclusive().await).await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher.run(SHOP).await;
         publisher
             .run("CREATE UNLOGGED TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1)")
@@ -210,10 +200,7 @@ mod long {
             obstacles.iter().any(|one| one.ends_with(":public.late")),
             "{report:#}"
         );
-        pipeline
-            .run(&["mark-synced", "public.items"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["mark-synced", "public.items"]).await;
         let waivers = ["--accept=copy:public.late", "--accept=mark:public.late"];
         promote(&bed, &pipeline, &waivers, 0).await;
         assert_eq!(subscriber.value(COUNTS).await, "(21,21)");
@@ -223,30 +210,22 @@ mod long {
     #[tokio::test]
     async fn a_first_copy_that_never_ran_is_an_obstacle_and_teardown_names_its_table() {
         let bed = Bed::new().await.bare();
-        bed.publisher().await.run(SHOP).await;
+        bed.run_on_publisher(SHOP).await;
         let pipeline = bed.not_set_up(&replicate_everything(&bed));
-        pipeline
-            .run(&["setup", "--create-schema=all"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["setup", "--create-schema=all"]).await;
         let obstacles = list_obstacles(&promote(&bed, &pipeline, &[], 8).await);
         assert_eq!(obstacles[..2], ["copy:public.items", "copy:public.orders"]);
         assert!(obstacles[2].starts_with("deferred:"), "{obstacles:?}");
         let teardown = pipeline
-            .run(&["teardown", "--without-slot", "--yes"])
-            .await
-            .expect(0);
-        assert!(
-            teardown.stderr.contains("parked: public.items"),
-            "{}",
-            teardown.stderr
-        );
+            .succeed(&["teardown", "--without-slot", "--yes"])
+            .await;
+        teardown.stderr.assert_has(&["parked: public.items"]);
     }
 
     #[tokio::test]
     async fn each_prepared_transaction_needs_a_decision_even_without_kafka() {
         let bed = Bed::on(Stack::exclusive().await).await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher.run(SHOP).await;
         let mut config = replicate_everything(&bed);
         config
@@ -261,18 +240,13 @@ mod long {
                 .run(&format!("BEGIN; {sql}; PREPARE TRANSACTION '{gid}'"))
                 .await;
         }
-        pipeline.catch_up().await;
-        pipeline.terminate().await;
+        pipeline.finish().await;
 
         let no_kafka = "--set=kafka.bootstrap.servers=127.0.0.1:1";
         let refusal = pipeline
             .run(&["promote", &bed.lose_publisher(), no_kafka])
             .await;
-        assert!(
-            refusal.stderr.contains("--without-kafka"),
-            "{}",
-            refusal.stderr
-        );
+        refusal.stderr.assert_has(&["--without-kafka"]);
         let mut options = vec![no_kafka, "--without-kafka"];
         let report = promote(&bed, &pipeline, &options, 8).await;
         assert_eq!(
@@ -303,7 +277,7 @@ mod long {
     #[tokio::test]
     async fn a_lane_that_is_behind_is_a_gap_until_the_topic_fills_it() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE t (tenant int PRIMARY KEY, v int)")
             .await;
         let mut config = bed.config();
@@ -341,10 +315,10 @@ mod long {
     #[tokio::test]
     async fn a_killed_promotion_continues_and_only_resync_all_lifts_the_fence() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher.run(SHOP).await;
         let mut pipeline = start(&bed, &replicate_everything(&bed)).await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         publisher.run(ORDER).await;
         await_topic(&bed).await;
         let blocker = bed.subscriber().await;
@@ -353,11 +327,11 @@ mod long {
         let waiting =
             "SELECT bool_or(NOT granted) FROM pg_locks WHERE relation = 'items'::regclass";
         await_value(&subscriber, waiting, "t").await;
-        pipeline.run(&["promote"]).await.stops(31);
+        pipeline.fail(31, &["promote"]).await;
         first.expect_in_log("");
         first.kill().await;
         blocker.run("ROLLBACK").await;
-        pipeline.run(&["promote"]).await.expect(0);
+        pipeline.succeed(&["promote"]).await;
         assert_eq!(subscriber.value(COUNTS).await, "(2,2)");
 
         subscriber.run(ORDER).await;
@@ -366,24 +340,19 @@ mod long {
             &["verify", "--repair"],
             &["schema", "apply"],
         ] {
-            pipeline
-                .run(&[command, &["--yes"]].concat())
-                .await
-                .stops(31);
+            pipeline.fail(31, &[command, &["--yes"]].concat()).await;
         }
-        let question = pipeline.run(&["resync", "--all"]).await.stops(2);
+        let question = pipeline.fail(2, &["resync", "--all"]).await;
         assert!(question.contains("has been promoted"), "{question}");
-        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "--all", "--yes"]).await;
         pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 
     #[tokio::test]
     async fn a_plain_role_promotes_and_sequences_follow_their_rows() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let name = &bed.name;
         let schema = "CREATE TABLE t (id serial PRIMARY KEY);
             CREATE TABLE tiny (id smallserial PRIMARY KEY CHECK (id < 500));
@@ -411,17 +380,15 @@ mod long {
         assert_eq!(list_obstacles(&report), ["sequence:public.invoice"]);
         promote(&bed, &pipeline, &["--accept=sequence:public.invoice"], 0).await;
         subscriber.run(&inserts.concat().repeat(400)).await;
-        assert!(
-            subscriber
-                .holds("SELECT bool_and(id % 2 = -1) FROM down")
-                .await
-        );
+        subscriber
+            .assert_true("SELECT bool_and(id % 2 = -1) FROM down")
+            .await;
     }
 
     #[tokio::test]
     async fn computed_defaults_and_views_behind_functions_are_current_after_a_promotion() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run(
                 "CREATE SEQUENCE s;
@@ -434,7 +401,7 @@ mod long {
             .await;
         let mut pipeline = start(&bed, &replicate_everything(&bed)).await;
         subscriber.run("REFRESH MATERIALIZED VIEW late").await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         // No poll can come between the rows and the target.
         stop_producer(&bed, &mut pipeline).await;
         publisher.run("REFRESH MATERIALIZED VIEW late").await;
@@ -449,17 +416,13 @@ mod long {
         assert_eq!(subscriber.value("TABLE early").await, "5000");
         subscriber.run("INSERT INTO t DEFAULT VALUES").await;
         let check = pipeline.run(&["check"]).await;
-        assert!(
-            check.stdout.contains("has been promoted"),
-            "{}",
-            check.stdout
-        );
+        check.stdout.assert_has(&["has been promoted"]);
     }
 
     #[tokio::test]
     async fn a_mistake_in_a_partition_is_found_and_an_interrupted_promotion_keeps_its_target() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
              CREATE TABLE p PARTITION OF t DEFAULT",
@@ -475,7 +438,7 @@ mod long {
             .await;
         let mistake: Value = serde_json::from_str(&found.expect(0).stdout).unwrap();
         for future in ["2999-01-01T00:00:00Z", "FFFF/0"] {
-            let refusal = pipeline.run(&["promote", "--until", future]).await.stops(2);
+            let refusal = pipeline.fail(2, &["promote", "--until", future]).await;
             assert!(refusal.contains("future"), "{refusal}");
         }
 

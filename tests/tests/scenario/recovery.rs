@@ -24,13 +24,12 @@ async fn flowing(bed: &Bed, config: &Config) -> Pipeline {
 }
 
 async fn converges(bed: &Bed, pipeline: &Pipeline) {
-    bed.publisher().await.run(CHANGE).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    bed.run_on_publisher(CHANGE).await;
+    pipeline.catch_up_equal(&bed).await;
 }
 
 async fn lose_slot(bed: &Bed, pipeline: &mut Pipeline) {
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     let publisher = bed.publisher().await;
     publisher.until_free(&bed.name).await;
     publisher
@@ -40,7 +39,7 @@ async fn lose_slot(bed: &Bed, pipeline: &mut Pipeline) {
 }
 
 async fn advises_resync(pipeline: &Pipeline, command: &str, code: i32) {
-    let stderr = pipeline.run(&[command]).await.expect(code).stderr;
+    let stderr = pipeline.exit_with(code, &[command]).await.stderr;
     assert!(
         stderr.contains("walbraid resync --all"),
         "{command}: {stderr}"
@@ -54,10 +53,10 @@ async fn a_lost_slot_is_replaced_under_a_running_consumer() {
     pipeline
         .consumer()
         .expect(&[LANE])
-        .expect_in_log(event("foreign_record"));
+        .expect_event("foreign_record");
     lose_slot(&bed, &mut pipeline).await;
     advises_resync(&pipeline, "produce", 17).await;
-    pipeline.run(RESYNC).await.expect(0);
+    pipeline.succeed(RESYNC).await;
     pipeline.start_producer();
     converges(&bed, &pipeline).await;
     pipeline.terminate().await;
@@ -80,7 +79,7 @@ mod long {
 
     /// Checks streaming after the copy too.
     async fn recovers(bed: &Bed, pipeline: &mut Pipeline) {
-        pipeline.run(RESYNC).await.expect(0);
+        pipeline.succeed(RESYNC).await;
         if pipeline.producer.is_none() {
             pipeline.start_producer();
         }
@@ -105,7 +104,7 @@ mod long {
         let (mut pipeline, subscriber) =
             (flowing(&bed, &bed.config()).await, bed.subscriber().await);
         let first = subscriber.value(INCARNATION).await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         expire_unread(&bed).await;
         recovers(&bed, &mut pipeline).await;
         assert_eq!(
@@ -114,9 +113,9 @@ mod long {
             "the slot was sound"
         );
 
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         expire_unread(&bed).await;
-        bed.publisher().await.run(CHANGE).await;
+        bed.run_on_publisher(CHANGE).await;
         advises_resync(&pipeline, "consume", 34).await;
         pipeline.terminate().await;
         bed.topic.delete_before(bed.topic.end_after(1).await).await;
@@ -127,7 +126,7 @@ mod long {
         bed.topic.delete().await;
         advises_resync(&pipeline, "produce", 20).await;
         advises_resync(&pipeline, "consume", 20).await;
-        pipeline.run(&["resync", "--all"]).await.expect(2);
+        pipeline.exit_with(2, &["resync", "--all"]).await;
         assert!(
             !bed.topic.exists().await,
             "nothing changes without confirmation"
@@ -156,7 +155,7 @@ mod long {
     async fn a_backlog_that_is_buried_or_expired_does_not_count_as_drained() {
         let bed = Bed::new().await.bare();
         let mut pipeline = flowing(&bed, &bed.config()).await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         let publisher = bed.publisher().await;
         publisher.run(CHANGE).await;
         bed.until_confirmed(&publisher.value("SELECT pg_current_wal_flush_lsn()").await)
@@ -167,13 +166,13 @@ mod long {
         // The newest record of the stream is a notice, and no record near it has a position.
         write_foreign_records(&bed, 300).await;
         let mistyped = ["produce", "--set", "publisher.slot=mistyped"];
-        pipeline.run(&mistyped).await.expect(17);
+        pipeline.exit_with(17, &mistyped).await;
         let repair = ["verify", "--repair", "--yes"];
-        let error = pipeline.run(&repair).await.expect(4).stderr;
+        let error = pipeline.exit_with(4, &repair).await.stderr;
         assert!(error.contains("unapplied transactions"), "{error}");
 
         bed.topic.empty(0).await;
-        let error = pipeline.run(&repair).await.expect(34).stderr;
+        let error = pipeline.exit_with(34, &repair).await.stderr;
         assert!(error.contains("walbraid resync --all"), "{error}");
         let rows = "SELECT count(*) FROM keyless";
         assert_eq!(bed.subscriber().await.value(rows).await, "1");
@@ -190,8 +189,8 @@ mod long {
             ("publisher.publication=mistyped", 15),
         ] {
             let start = ["produce", "--set", setting];
-            pipeline.run(&start).await.expect(code);
-            let plan = pipeline.run(&["resync", "--all"]).await.expect(2).stderr;
+            pipeline.exit_with(code, &start).await;
+            let plan = pipeline.exit_with(2, &["resync", "--all"]).await.stderr;
             assert!(plan.contains("needs confirmation"), "{setting}: {plan}");
             assert!(!plan.contains("will be recreated"), "{setting}: {plan}");
         }
@@ -234,7 +233,7 @@ mod long {
                 .payload(notice.payload().unwrap())
                 .headers(copied);
             writer.send(record, PATIENCE).await.unwrap();
-            let plan = pipeline.run(&["resync", "--all"]).await.expect(2).stderr;
+            let plan = pipeline.exit_with(2, &["resync", "--all"]).await.stderr;
             assert!(plan.contains("needs confirmation"), "{value:?}: {plan}");
             let found = plan.contains("will be recreated");
             assert_eq!(found, is_replaced, "{value:?}: {plan}");
@@ -275,7 +274,7 @@ mod long {
         recovers(&bed, &mut pipeline).await;
         pipeline.terminate().await;
         publisher.until_free(&bed.name).await;
-        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        pipeline.succeed(&["teardown", "--yes"]).await;
     }
 
     #[tokio::test]
@@ -303,41 +302,39 @@ mod long {
             .await;
         kafka.configure(&mut config, "alice");
         config.write(&pipeline.config);
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         converges(&bed, &pipeline).await;
-        let refused = pipeline.run(RESYNC).await.stops(38);
+        let refused = pipeline.fail(38, RESYNC).await;
         assert!(refused.contains("CREATE"), "{refused}");
 
         allow(".control", &["READ", "WRITE"]).await;
         allow(".snapshot", &["READ", "WRITE"]).await;
-        bed.subscriber().await.run("DELETE FROM keyless").await;
+        bed.run_on_subscriber("DELETE FROM keyless").await;
         walbraid_tests::process::run(&admin, RESYNC).await.expect(0);
         pipeline.restart_producer().await;
         converges(&bed, &pipeline).await;
         pipeline
             .producer()
-            .expect_in_log(event("chunks_not_deleted"))
-            .wait_for_log(event("chunks_not_deleted"))
+            .expect_event("chunks_not_deleted")
+            .await_event("chunks_not_deleted")
             .await;
         pipeline.terminate().await;
 
         let second = Bed::new().await.bare();
-        second.subscriber().await.run(TABLES).await;
+        second.run_on_subscriber(TABLES).await;
         kafka.configure(&mut config, "admin");
         config
             .text("subscriber", "url", &second.subscriber_url)
             .text("kafka", "group.id", "second");
         second.set_up(&config).await;
-        let refused = pipeline.run(&["teardown", "--yes"]).await.stops(38);
+        let refused = pipeline.fail(38, &["teardown", "--yes"]).await;
         assert!(refused.contains("the slot is shared"), "{refused}");
     }
 
     #[tokio::test]
     async fn chunks_that_expire_before_they_are_loaded_are_copied_again() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLES).await;
-        bed.publisher().await.run(CHANGE).await;
+        let bed = Bed::bare_with(TABLES).await;
+        bed.run_on_publisher(CHANGE).await;
         let mut pipeline = bed
             .set_up(bed.config().text("snapshot", "mode", "initial"))
             .await;
@@ -351,9 +348,8 @@ mod long {
         // Each table has a request, a start and a manifest.
         control.end_after(6).await;
         snapshot.delete_before(snapshot.end_after(2).await).await;
-        pipeline.start_consumer();
         pipeline
-            .consumer()
+            .spawn_consumer()
             .expect_in_log(event("table_copy_failed").with("expired"))
             .wait_for_log(event("table_copy_failed").with("expired"))
             .await;
@@ -373,15 +369,15 @@ mod long {
         pipeline
             .consumer()
             .expect(&[LANE])
-            .expect_in_log(event("foreign_record"));
+            .expect_event("foreign_record");
         let other = Bed::new().await.bare();
-        other.subscriber().await.run(TABLES).await;
+        other.run_on_subscriber(TABLES).await;
         config
             .text("subscriber", "url", &other.subscriber_url)
             .text("kafka", "group.id", &other.name);
         let mut second = other.set_up(&config).await;
 
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run("BEGIN; INSERT INTO keyless VALUES (2); PREPARE TRANSACTION 'open'")
             .await;
@@ -390,7 +386,7 @@ mod long {
         assert_eq!(subscriber.value(stored).await, "1");
         lose_slot(&bed, &mut pipeline).await;
         let impatient = [RESYNC, &["--set", "publisher.slot_lock_timeout_ms=200"]].concat();
-        let blocked = pipeline.run(&impatient).await.stops(42);
+        let blocked = pipeline.fail(42, &impatient).await;
         assert!(blocked.contains("'open'"), "{blocked}");
         publisher.run("COMMIT PREPARED 'open'").await;
         recovers(&bed, &mut pipeline).await;

@@ -11,7 +11,7 @@ mod scope;
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
-use walbraid_tests::log::event;
+use walbraid_tests::text::AssertText;
 
 /// Each difference as "difference kind name".
 async fn differences(pipeline: &Pipeline) -> Vec<String> {
@@ -30,8 +30,7 @@ const NONE: [&str; 0] = [];
 /// way when the subscriber is changed.
 #[tokio::test]
 async fn a_publisher_that_was_migrated_first_needs_one_command() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE first (id int PRIMARY KEY);
          CREATE TABLE kept (id int PRIMARY KEY, code text);
          CREATE TABLE narrowed (id int PRIMARY KEY, gone int NOT NULL);
@@ -43,10 +42,8 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    pipeline.consumer().expect_event("table_out_of_sync");
+    let (publisher, subscriber) = bed.sessions().await;
     for step in [
         "ALTER TABLE first ADD v int; INSERT INTO first VALUES (1, 1)",
         "INSERT INTO kept VALUES (3, 'same'); INSERT INTO narrowed VALUES (1, 1)",
@@ -69,42 +66,38 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
     bed.until_confirmed(&publisher.value("SELECT pg_current_wal_flush_lsn()").await)
         .await;
     let before = differences(&pipeline).await;
-    pipeline.run(&["schema", "apply"]).await.stops(2);
+    pipeline.fail(2, &["schema", "apply"]).await;
     let uncast = pipeline.run(&["schema", "apply", "--yes"]).await;
     assert!(uncast.stderr.contains("--allow-drop") && !uncast.stderr.contains("secret"));
     assert_eq!(differences(&pipeline).await, before);
 
     pipeline
-        .run(&["schema", "apply", "--yes", "--allow-drop"])
-        .await
-        .expect(0);
-    pipeline.start_consumer();
+        .succeed(&["schema", "apply", "--yes", "--allow-drop"])
+        .await;
     pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"))
+        .spawn_consumer()
+        .expect_event("table_out_of_sync")
         .expect_in_log("fleeting");
     pipeline.producer().expect_in_log("fleeting");
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(differences(&pipeline).await, NONE);
     let copied = "SELECT string_agg(table_name, ' ' ORDER BY table_name) FROM walbraid.table_sync";
-    assert_eq!(
-        subscriber.value(copied).await,
-        "added random retyped stepwise"
-    );
+    subscriber
+        .assert_value(copied, "added random retyped stepwise")
+        .await;
 
     // On a running stream, the command itself runs the late statements.
     publisher
         .run("ALTER TABLE kept ADD CHECK (filled > 0), ADD later text DEFAULT 'x'")
         .await;
-    pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+    pipeline.succeed(&["schema", "apply", "--yes"]).await;
     assert_eq!(differences(&pipeline).await, NONE);
 
     // Printed SQL cannot request a copy, so it marks the table.
     publisher
         .run("ALTER TABLE first ADD r float8 DEFAULT random()")
         .await;
-    let sql = pipeline.run(&["schema", "diff", "--sql"]).await.expect(7);
+    let sql = pipeline.exit_with(7, &["schema", "diff", "--sql"]).await;
     subscriber.run(&sql.stdout).await;
     let marked = "SELECT table_name FROM walbraid.out_of_sync WHERE cause = 'migrated'";
     assert_eq!(subscriber.value(marked).await, "first");
@@ -113,14 +106,13 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
 
 #[tokio::test]
 async fn only_the_scope_is_compared_and_no_rename_is_guessed() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE other (id int PRIMARY KEY);
          CREATE TABLE t (id int PRIMARY KEY, old text, kind varchar(9), hidden int);
          CREATE INDEX spare ON t (id); INSERT INTO t VALUES (1, 'value')",
     )
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let changes = format!(
         "DROP PUBLICATION {PUBLICATION}; ALTER TABLE t RENAME old TO new; DROP INDEX spare;
          CREATE PUBLICATION {PUBLICATION} FOR TABLE t (id, new, kind);
@@ -138,9 +130,8 @@ async fn only_the_scope_is_compared_and_no_rename_is_guessed() {
     ];
     assert_eq!(differences(&pipeline).await, expected);
     let applied = pipeline
-        .run(&["schema", "apply", "--yes"])
+        .exit_with(7, &["schema", "apply", "--yes"])
         .await
-        .expect(7)
         .stdout;
     let rename = "ALTER TABLE public.t RENAME COLUMN old TO new";
     assert!(applied.contains(rename), "{applied}");
@@ -150,9 +141,8 @@ async fn only_the_scope_is_compared_and_no_rename_is_guessed() {
     );
     subscriber.run(rename).await;
     let sql = pipeline
-        .run(&["schema", "diff", "--sql"])
+        .exit_with(7, &["schema", "diff", "--sql"])
         .await
-        .expect(7)
         .stdout;
     subscriber.run(&sql).await;
     assert_eq!(differences(&pipeline).await, NONE);
@@ -169,7 +159,7 @@ async fn existing_rows_and_indexes_follow_the_publisher() {
          CREATE TABLE old (id serial PRIMARY KEY, v int); CREATE TABLE u (gone text NOT NULL)"
     ))
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let migration = format!(
         "CREATE OR REPLACE {double} 3; END'; REINDEX INDEX scaled;
          CREATE DOMAIN level AS int; ALTER TABLE t ADD level level;
@@ -181,14 +171,10 @@ async fn existing_rows_and_indexes_follow_the_publisher() {
     publisher.run(&migration).await;
     let pipeline = bed.not_set_up(&bed.config());
     let applied = pipeline
-        .run(&["schema", "apply", "--yes"])
+        .exit_with(7, &["schema", "apply", "--yes"])
         .await
-        .expect(7)
         .stdout;
-    assert!(
-        applied.contains("ALTER TABLE public.old RENAME TO new"),
-        "{applied}"
-    );
+    applied.assert_has(&["ALTER TABLE public.old RENAME TO new"]);
     subscriber
         .run("ALTER TABLE old RENAME TO new; INSERT INTO u DEFAULT VALUES")
         .await;
@@ -201,18 +187,17 @@ async fn existing_rows_and_indexes_follow_the_publisher() {
     assert_eq!(differences(&pipeline).await, left);
     subscriber.run("SET enable_seqscan = off").await;
     let is_right = "SELECT count(*) = 1 FROM t WHERE scale(id) = 3 AND level IS NULL";
-    assert!(subscriber.holds(is_right).await);
+    subscriber.assert_true(is_right).await;
     pipeline
-        .run(&["schema", "apply", "--yes", "--allow-drop"])
-        .await
-        .expect(0);
+        .succeed(&["schema", "apply", "--yes", "--allow-drop"])
+        .await;
     assert_eq!(differences(&pipeline).await, NONE);
 }
 
 #[tokio::test]
 async fn the_whole_schema_is_created_with_its_owners_and_grants() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let role = &bed.name;
     let schema = format!(
         "CREATE ROLE {role}; CREATE SCHEMA app AUTHORIZATION {role}; SET ROLE {role};
@@ -246,21 +231,16 @@ async fn the_whole_schema_is_created_with_its_owners_and_grants() {
     let url = crate::ddl::commands::as_role(&bed.subscriber_url, &login);
     let may_not_create_roles = format!("--set=subscriber.url={url}");
     let refusal = pipeline
-        .run(&["setup", &may_not_create_roles])
+        .exit_with(26, &["setup", &may_not_create_roles])
         .await
-        .expect(26)
         .stderr;
-    assert!(
-        refusal.contains(&format!("CREATE ROLE {role}_reader;")),
-        "{refusal}"
-    );
+    refusal.assert_has(&[&format!("CREATE ROLE {role}_reader;")]);
     let is_untouched = "SELECT count(*) = 0 FROM pg_namespace WHERE nspname IN ('app', 'walbraid')";
-    assert!(subscriber.holds(is_untouched).await);
+    subscriber.assert_true(is_untouched).await;
     for _ in 0..2 {
-        pipeline.run(&setup).await.expect(0);
+        pipeline.succeed(&setup).await;
     }
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.catch_up().await;
     assert_eq!(differences(&pipeline).await, NONE);
 
@@ -269,14 +249,11 @@ async fn the_whole_schema_is_created_with_its_owners_and_grants() {
         .run(&format!("CREATE VIEW app.later AS SELECT 1; {setting}"))
         .await;
     let cutover = ["cutover", "--quiet-period", "0"];
-    let refused = pipeline.run(&cutover).await.expect(8).stdout;
-    assert!(
-        refused.contains("schema:app.later") && refused.contains(&setting),
-        "{refused}"
-    );
+    let refused = pipeline.exit_with(8, &cutover).await.stdout;
+    refused.assert_has(&["schema:app.later", &setting]);
     subscriber.run(&setting).await;
-    pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
-    pipeline.run(&cutover).await.expect(0);
+    pipeline.succeed(&["schema", "apply", "--yes"]).await;
+    pipeline.succeed(&cutover).await;
     let work = format!(
         "SET ROLE {role}; INSERT INTO app.users DEFAULT VALUES
          RETURNING concat(id, code, (TABLE app.totals))"

@@ -49,7 +49,7 @@ impl SharedSubscriber {
 
     /// Like [`Self::new`], on the servers of `bed`.
     async fn in_bed(bed: Bed, decoys: &str) -> Self {
-        bed.subscriber().await.run(decoys).await;
+        bed.run_on_subscriber(decoys).await;
         let mut decoys = DatabaseDump::read(&bed.subscriber_url, "").await;
         let mut decoy_schemas = decoys.list_schemas();
         decoy_schemas.insert("public".to_owned());

@@ -8,7 +8,7 @@ mod partitions;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 
 fn replicating(bed: &Bed) -> Config {
     let mut config = bed.config();
@@ -22,8 +22,8 @@ async fn last_value(session: &Session, sequence: &str) -> i64 {
 }
 
 async fn until_value(session: &Session, sequence: &str, value: i64) {
-    until(&format!("{sequence} is {value}"), PATIENCE, async || {
-        (last_value(session, sequence).await == value).then_some(())
+    eventually(&format!("{sequence} is {value}"), async || {
+        last_value(session, sequence).await == value
     })
     .await;
 }
@@ -34,7 +34,7 @@ async fn sequences_follow_the_rows_and_the_publisher() {
     bed.both("CREATE TABLE t (id serial PRIMARY KEY); CREATE SEQUENCE by_client INCREMENT 50")
         .await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher
         .run("INSERT INTO t VALUES (500); SELECT nextval('by_client'), nextval('by_client')")
         .await;

@@ -13,8 +13,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 /// Only its last step is missing, and its producer does not need that one.
 #[tokio::test]
 async fn a_setup_that_was_cut_off_after_its_producer_could_run_is_finished_from_where_it_began() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     let subscriber = bed.subscriber().await;
     let cut_off = format!(
@@ -30,21 +29,17 @@ async fn a_setup_that_was_cut_off_after_its_producer_could_run_is_finished_from_
     publisher.run("INSERT INTO t VALUES (1)").await;
     let end = publisher.value("SELECT pg_current_wal_lsn()").await;
     bed.until_confirmed(&end).await;
-    pipeline.producer.take().unwrap().terminate().await;
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.terminate_producer().await;
+    pipeline.succeed(&["setup"]).await;
     pipeline.accept_unverified(&subscriber, &bed.name).await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.start();
+    pipeline.finish_equal(&bed).await;
 }
 
 /// Its name was a slip, and is put right; the slot's is the same.
 #[tokio::test]
 async fn a_slot_that_another_stream_was_announced_with_is_refused() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let config = bed.write(&bed.config(), "walbraid");
     let open = bed.publisher().await;
     open.run("BEGIN; INSERT INTO t VALUES (1)").await;
@@ -69,9 +64,9 @@ async fn the_publishers_database_may_be_renamed() {
     bed.both(TABLE).await;
     let mut config = bed.config();
     let mut pipeline = bed.pipeline_with(&config).await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
 
     let server = Session::open(&bed.stack.addresses.publisher_url).await;
     let rename = async |from: &str, to: &str| {
@@ -86,20 +81,17 @@ async fn the_publishers_database_may_be_renamed() {
     bed.publisher_url = with_database(&bed.publisher_url, &new);
     config.text("publisher", "url", &bed.publisher_url);
     pipeline.config = bed.write(&config, "renamed");
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
     pipeline.start_producer();
-    bed.publisher().await.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    bed.run_on_publisher("INSERT INTO t VALUES (2)").await;
+    pipeline.finish_equal(&bed).await;
     // What cleans up knows the old name.
     rename(&new, &old).await;
 }
 
 #[tokio::test]
 async fn a_database_that_is_its_own_subscriber_is_refused() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let mut config = bed.config();
     let same = format!("{}?application_name=other", bed.publisher_url);
     config.text("subscriber", "url", &same);

@@ -15,7 +15,6 @@ mod shared_tables;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
 use walbraid_tests::watch::Watch;
 
 fn initial(bed: &Bed) -> Config {
@@ -27,19 +26,12 @@ fn initial(bed: &Bed) -> Config {
     config
 }
 
-pub(crate) async fn until_true(session: &Session, sql: &str) {
-    until(sql, PATIENCE, async || {
-        session.holds(sql).await.then_some(())
-    })
-    .await;
-}
-
 /// Waits until the table's row in `walbraid.table_sync` meets the condition.
 async fn until_table(subscriber: &Session, table: &str, condition: &str) {
     let sql = format!(
         "SELECT count(*) = 1 FROM walbraid.table_sync WHERE table_name = '{table}' AND {condition}"
     );
-    until_true(subscriber, &sql).await;
+    subscriber.await_true(&sql).await;
 }
 
 /// Blocks writes to a table of the subscriber until the returned session is dropped.
@@ -52,13 +44,12 @@ async fn block_writes(bed: &Bed, table: &str) -> Session {
 }
 
 async fn resync(pipeline: &Pipeline, table: &str) {
-    pipeline.run(&["resync", table, "--yes"]).await.expect(0);
+    pipeline.succeed(&["resync", table, "--yes"]).await;
 }
 
 /// Waits for the copies, and checks the result and that no row values are left behind.
 async fn assert_synchronized(bed: &Bed, pipeline: &Pipeline) {
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let is_clean = "SELECT NOT EXISTS (TABLE walbraid.parked) AND NOT EXISTS (
                         TABLE walbraid.copy_chunks) AND NOT EXISTS (TABLE walbraid.out_of_sync)";
     assert!(bed.subscriber().await.holds(is_clean).await);
@@ -67,7 +58,7 @@ async fn assert_synchronized(bed: &Bed, pipeline: &Pipeline) {
 #[tokio::test]
 async fn a_first_copy_catches_up_with_every_kind_of_table() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(
         "CREATE TYPE mood AS ENUM ('ok', 'sad');
          CREATE TABLE keyless (n int, m mood, b bytea); ALTER TABLE keyless REPLICA IDENTITY FULL;
@@ -96,13 +87,10 @@ async fn a_first_copy_catches_up_with_every_kind_of_table() {
     // The topic and the snapshot both hold this row.
     publisher.run("INSERT INTO keyless VALUES (100)").await;
     let blocker = block_writes(&bed, r#"keyless, part, "it's""#).await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    until_true(
-        &subscriber,
-        "SELECT bool_or(state <> 'pending') FROM walbraid.table_sync",
-    )
-    .await;
+    pipeline.start();
+    subscriber
+        .await_true("SELECT bool_or(state <> 'pending') FROM walbraid.table_sync")
+        .await;
     publisher
         .run(
             r#"UPDATE keyless SET m = 'sad' WHERE n = 1; DELETE FROM keyless WHERE ctid = '(0,2)';
@@ -110,11 +98,9 @@ async fn a_first_copy_catches_up_with_every_kind_of_table() {
                UPDATE "it's" SET v = repeat('x', 1500000) WHERE id = 3"#,
         )
         .await;
-    until_true(
-        &subscriber,
-        "SELECT count(DISTINCT table_id) = 3 FROM walbraid.parked",
-    )
-    .await;
+    subscriber
+        .await_true("SELECT count(DISTINCT table_id) = 3 FROM walbraid.parked")
+        .await;
     drop(blocker);
     pipeline.catch_up().await;
     publisher.run("INSERT INTO keyless VALUES (101)").await;
@@ -125,7 +111,7 @@ async fn a_first_copy_catches_up_with_every_kind_of_table() {
 #[tokio::test]
 async fn readers_and_other_tables_do_not_notice_a_resync() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(
         "CREATE TABLE parent (id int PRIMARY KEY, v text);
          CREATE TABLE child (id int PRIMARY KEY REFERENCES parent ON DELETE CASCADE);
@@ -148,9 +134,11 @@ async fn readers_and_other_tables_do_not_notice_a_resync() {
     publisher
         .run("UPDATE parent SET v = 'new' WHERE id = 1; INSERT INTO child VALUES (1)")
         .await;
-    until_true(&subscriber, "SELECT count(*) = 1 FROM child").await;
+    subscriber
+        .await_true("SELECT count(*) = 1 FROM child")
+        .await;
     drop(blocker);
     assert_synchronized(&bed, &pipeline).await;
     watch.finish().await;
-    assert!(old_reader.holds(is_whole).await);
+    old_reader.assert_true(is_whole).await;
 }

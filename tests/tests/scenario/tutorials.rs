@@ -76,7 +76,7 @@ async fn assert_no_warning(reader: &TutorialReader, options: &str, provider: Opt
 fn expect_warnings(reader: &mut TutorialReader, provider: Option<Provider>) {
     if provider == Some(Provider::Supabase) {
         let process = reader.background.as_mut().unwrap();
-        process.expect_in_log(event("origins_not_permitted"));
+        process.expect_event("origins_not_permitted");
     }
 }
 

@@ -5,15 +5,13 @@ mod scrub;
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 
 /// The report's tables by name.
 async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
-    let outcome = pipeline
-        .run(&[&["verify", "--json"], options].concat())
+    let report = pipeline
+        .exit_with(code, &[&["verify", "--json"], options].concat())
         .await
-        .expect(code);
-    let report: Value = serde_json::from_str(&outcome.stdout).unwrap();
+        .json();
     assert_eq!(report["equal"], code == 0);
     let tables = report["tables"].as_array().unwrap().iter();
     tables
@@ -29,7 +27,7 @@ async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
 #[tokio::test]
 async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone() {
     let bed = Bed::new().await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let table = "CREATE TABLE t (id int PRIMARY KEY, at timestamp, day date, list timestamp[])";
     publisher.run(table).await;
     let zoned = table.replace("timestamp", "timestamptz");
@@ -49,7 +47,7 @@ async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone
     let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
     assert_eq!(report["t"]["repaired"], 2);
     let same = "SELECT count(*) = 3 FROM t WHERE at = '2026-01-01 17:00+00'";
-    assert!(subscriber.holds(same).await);
+    subscriber.assert_true(same).await;
     pipeline.terminate().await;
 }
 
@@ -70,7 +68,7 @@ async fn a_stream_at_rest_is_compared_and_repaired() {
                     INSERT INTO keyed DEFAULT VALUES;
                     UPDATE keyless SET v = '2' WHERE ctid < '(0,3)'"#;
     subscriber.run(damage).await;
-    let refused = pipeline.run(&["verify", "--repair"]).await.expect(2);
+    let refused = pipeline.exit_with(2, &["verify", "--repair"]).await;
     assert!(refused.stdout.contains("changed id=\"2\""), "{refused:?}");
     let report = verify(&pipeline, &[], 7).await;
     let row =
@@ -85,10 +83,7 @@ async fn a_stream_at_rest_is_compared_and_repaired() {
         4
     );
     bed.assert_equal().await;
-    pipeline
-        .run(&["verify", "--table", "absent"])
-        .await
-        .stops(2);
+    pipeline.fail(2, &["verify", "--table", "absent"]).await;
 }
 
 mod long {
@@ -100,16 +95,10 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::text::AssertText;
+    use walbraid_tests::wait::moment;
 
     use super::*;
-
-    async fn until_true(session: &Session, sql: &str) {
-        until(sql, PATIENCE, async || {
-            session.holds(sql).await.then_some(())
-        })
-        .await;
-    }
 
     async fn under_load(bed: &Bed, work: impl Future<Output = ()>) {
         let is_done = Cell::new(false);
@@ -140,7 +129,7 @@ mod long {
         )
         .await;
         let fill = "INSERT INTO hot1 SELECT generate_series(1, 30), 0; INSERT INTO hot2 TABLE hot1";
-        bed.publisher().await.run(fill).await;
+        bed.run_on_publisher(fill).await;
         let mut config = bed.config();
         if partitions > 1 {
             config
@@ -166,16 +155,14 @@ mod long {
             pipeline.expect_damage();
             let damage = "UPDATE hot2 SET n = -1 WHERE id = 25; DELETE FROM hot1 WHERE id = 1;
                           INSERT INTO history VALUES (1)";
-            bed.subscriber().await.run(damage).await;
+            bed.run_on_subscriber(damage).await;
             let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
             for table in ["hot1", "hot2", "history"] {
                 assert_eq!(report[table]["repaired"], 1, "{report:#}");
             }
         })
         .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 
     #[tokio::test]
@@ -196,13 +183,13 @@ mod long {
         let (bed, mut pipeline) = start(Bed::new().await, 1, "total").await;
         let subscriber = bed.subscriber().await;
         // Only a change that arrives shows that the producer holds the slot.
-        bed.publisher().await.run("UPDATE hot1 SET n = 0").await;
+        bed.run_on_publisher("UPDATE hot1 SET n = 0").await;
         pipeline.catch_up().await;
         under_load(&bed, async {
             // Without a producer, verify cannot get past the phase in which it holds.
             pipeline.producer().pause();
             let mut frozen = Process::start(&pipeline.config, &["verify"]);
-            until_true(&subscriber, HELD).await;
+            subscriber.await_true(HELD).await;
             frozen.pause();
             pipeline.producer().resume();
             pipeline.catch_up().await;
@@ -212,15 +199,15 @@ mod long {
         })
         .await;
         pipeline.terminate().await;
-        bed.publisher().await.run("DELETE FROM hot1").await;
-        let message = pipeline.run(&["verify", "--timeout", "3"]).await.stops(3);
+        bed.run_on_publisher("DELETE FROM hot1").await;
+        let message = pipeline.fail(3, &["verify", "--timeout", "3"]).await;
         assert!(message.contains("same LSN"), "{message}");
     }
 
     #[tokio::test]
     async fn filters_types_collations_and_a_truncate_cause_no_false_alarm() {
         let bed = Bed::new().await.without(&["snapshot.mode"]);
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run(
                 "CREATE TABLE t (k text COLLATE \"C\" PRIMARY KEY, i int, n numeric(6, 2), f real,
@@ -250,9 +237,7 @@ mod long {
         let mut config = bed.config();
         config.set("publisher", "publication", r#"["everything", "inserts"]"#);
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_event("table_out_of_sync");
         publisher
             .run(
                 "INSERT INTO t SELECT unnest('{a,B,ä,x}'::text[]),
@@ -265,7 +250,7 @@ mod long {
         let truncate = async {
             let reading = "SELECT EXISTS (SELECT FROM pg_stat_activity
                            WHERE datname = current_database() AND query = 'ROLLBACK TO chunk')";
-            until_true(&publisher, reading).await;
+            publisher.await_true(reading).await;
             publisher
                 .run("CLUSTER t USING t_pkey; ALTER TABLE zapped ALTER id TYPE int USING id + 0")
                 .await;
@@ -288,11 +273,9 @@ mod long {
             [&report["t"]["repaired"], &report["parted"]["repaired"]],
             [3, 2]
         );
-        assert!(
-            subscriber
-                .holds("SELECT own = 7 AND n = 1.5 FROM t WHERE k = 'a'")
-                .await
-        );
+        subscriber
+            .assert_true("SELECT own = 7 AND n = 1.5 FROM t WHERE k = 'a'")
+            .await;
         subscriber.run("DROP TABLE zapped").await;
         assert_eq!(verify(&pipeline, &[], 26).await["t"]["status"], "equal");
         pipeline.terminate().await;
@@ -321,31 +304,25 @@ mod long {
             .await;
         verify(&pipeline, &[], 0).await;
         let refusal = pipeline
-            .run(&["cutover", "--quiet-period", "0"])
+            .exit_with(8, &["cutover", "--quiet-period", "0"])
             .await
-            .expect(8)
             .stdout;
-        for text in [
+        refusal.assert_has(&[
             "'p' has uncommitted changes to public.account",
             "changes to public.pending",
-        ] {
-            assert!(refusal.contains(text), "{refusal}");
-        }
+        ]);
         publisher.run("COMMIT PREPARED 'p'").await;
         verify(&pipeline, &[], 0).await;
         pipeline.expect_damage();
-        bed.subscriber()
-            .await
-            .run("UPDATE account SET owner = 'Zoé' WHERE id = 1")
+        bed.run_on_subscriber("UPDATE account SET owner = 'Zoé' WHERE id = 1")
             .await;
         assert_eq!(
             verify(&pipeline, &["--repair", "--yes"], 0).await["account"]["repaired"],
             1
         );
         let printed = pipeline
-            .run(&["tail", "--table", "account"])
+            .succeed(&["tail", "--table", "account"])
             .await
-            .expect(0)
             .stdout;
         assert!(printed.contains("\nprepare ") && printed.contains("\ncommit_prepared "));
         pipeline.terminate().await;
@@ -411,19 +388,18 @@ mod long {
         };
         let check = async {
             let waits = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')";
-            until_true(&admin, waits).await;
+            admin.await_true(waits).await;
             pipeline.catch_up().await;
             // A running consumer would remember the transaction.
             pipeline.terminate().await;
-            pipeline.run(&["verify", "--timeout=3"]).await.expect(3);
+            pipeline.exit_with(3, &["verify", "--timeout=3"]).await;
             let report = pipeline
-                .run(&["verify", &unprivileged])
+                .exit_with(7, &["verify", &unprivileged])
                 .await
-                .expect(7)
                 .stdout;
             assert!(report.contains("synchronous standby"), "{report}");
             let repair = ["verify", "--repair", "--yes", "--timeout=3", &unprivileged];
-            pipeline.run(&repair).await.expect(3);
+            pipeline.exit_with(3, &repair).await;
             is_done.set(true);
             name_standby("").await;
         };
@@ -440,7 +416,7 @@ mod long {
             .pipeline_with(bed.config().text("publisher", "origin", "none"))
             .await;
         let publisher = bed.publisher().await;
-        bed.subscriber().await.run("UPDATE t SET n = 1").await;
+        bed.run_on_subscriber("UPDATE t SET n = 1").await;
         for (id, code, texts) in [
             (1, 7, [" 1 changed", "changed id=\"2\"", "two-way"]),
             (
@@ -450,7 +426,7 @@ mod long {
             ),
         ] {
             let mut process = Process::start(&pipeline.config, &["verify"]);
-            process.wait_for_log(event("differences_rechecked")).await;
+            process.await_event("differences_rechecked").await;
             // This has the effect of the opposite stream.
             publisher
                 .run(&format!("UPDATE t SET n = 1 WHERE id = {id}"))
@@ -503,7 +479,7 @@ mod long {
     async fn cutover_refuses_writes_and_differences_and_then_sets_the_sequences() {
         let bed = Bed::new().await.without(&["sequences.mode"]);
         let (bed, mut pipeline) = start(bed, 1, "total").await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run(
                 "CREATE SEQUENCE \"it's\" INCREMENT -1; CREATE SEQUENCE ahead;
@@ -519,12 +495,12 @@ mod long {
             .run("SELECT setval('ahead', 99); DELETE FROM hot2 WHERE id = 30")
             .await;
         under_load(&bed, async {
-            let refusal = pipeline.run(&["cutover"]).await.expect(8).stdout;
+            let refusal = pipeline.exit_with(8, &["cutover"]).await.stdout;
             assert!(refusal.contains("still takes writes"), "{refusal}");
         })
         .await;
         let command = ["cutover", "--verify", "--quiet-period", "0"];
-        let refusal = pipeline.run(&command).await.expect(8).stdout;
+        let refusal = pipeline.exit_with(8, &command).await.stdout;
         assert!(refusal.contains("missing id=\"30\""), "{refusal}");
         subscriber.run("INSERT INTO hot2 VALUES (30, 0)").await;
         let messages = async {

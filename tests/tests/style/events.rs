@@ -29,8 +29,9 @@ fn tests_match_only_events_that_the_product_logs() {
         used.push((TROUBLE_FILE, name));
     }
     let texts = texts();
+    let signs = ["walbraid_tests::log::", ".expect_event(", ".await_event("];
     for (path, text) in &texts {
-        if path.ends_with(".rs") && text.contains("walbraid_tests::log::") {
+        if path.ends_with(".rs") && signs.iter().any(|sign| text.contains(sign)) {
             used.extend(quoted_after(text, "event(\"").map(|name| (path.as_str(), name)));
         }
     }

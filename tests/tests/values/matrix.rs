@@ -164,8 +164,7 @@ async fn check(bed: &Bed, pairing: &str) {
             publisher.run(&touch).await;
         }
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let rows = MANY.div_ceil(tables.len());
     let multiply = tables.iter().map(|table| table.multiply(rows));
     publisher.run(&multiply.collect::<Vec<_>>().join(";")).await;
@@ -180,9 +179,7 @@ async fn check(bed: &Bed, pairing: &str) {
             .map(|table| change.replace("{t}", &table.name));
         publisher.run(&changes.collect::<String>()).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
     eprintln!("{pairing} in {:?}", began.elapsed());
 }
 
@@ -232,16 +229,12 @@ mod long {
         let mut pipeline = bed
             .pipeline_with(bed.config().text("snapshot", "mode", "initial"))
             .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
+        pipeline.succeed(&["resync", "--all", "--yes"]).await;
+        pipeline.catch_up_equal(&bed).await;
         for table in &tables {
             publisher.run(&table.change(1).join(";")).await;
         }
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }

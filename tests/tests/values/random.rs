@@ -15,7 +15,6 @@ use tokio::task::JoinSet;
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::session::Session;
 use walbraid_tests::soak;
@@ -210,7 +209,7 @@ async fn write(bed: &Bed, rounds: Vec<Round>) -> (Vec<Round>, Tally) {
 
 async fn compare(bed: &Bed, pipeline: &Pipeline) {
     pipeline.catch_up().await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let found = oracle::differences(&publisher, &subscriber, walbraid_tests::bed::PUBLICATION);
     let found = found.await;
     assert!(
@@ -239,10 +238,8 @@ async fn random_schemas_with_random_values_and_statements() {
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;
     let mut pipeline = bed.pipeline().await;
     // A table is marked until the subscriber has repeated the DDL.
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    pipeline.consumer().expect_event("table_out_of_sync");
+    let (publisher, subscriber) = bed.sessions().await;
     let mut tally = Tally::default();
     let began = std::time::Instant::now();
     for start in (first..first + rounds).step_by(BATCH as usize) {

@@ -10,7 +10,7 @@ mod long {
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::CARRYING;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
     const FULL: &str = r#"{"error_code":403,"message":"Schema Limit Exceeded"}"#;
@@ -18,8 +18,7 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_names_a_full_registry_and_continues_when_it_has_room() {
-        let bed = Bed::new().await.watched();
-        bed.both(TABLE).await;
+        let bed = Bed::with_tables(TABLE).await.watched();
         let registry = Front::of(&bed.stack.addresses.registry_url).await;
         let mut config = bed.config();
         config.text("registry", "url", &registry.url);
@@ -38,8 +37,7 @@ mod long {
         registry.pass();
         bed.until_confirmed(&written).await;
         pipeline.reason_of("running").await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
         pipeline.producer().recovers(CARRYING, 1..=1).await;
         pipeline.terminate().await;
     }
@@ -62,18 +60,17 @@ mod long {
         let mut exporter = Process::start(&pipeline.config, &["export"]);
         exporter.expect_in_log("registry is read-only");
         publisher.run("INSERT INTO t VALUES (1)").await;
-        until("status names the cause", PATIENCE, async || {
-            let status = pipeline.run(&["status", "--json"]).await.expect(0);
+        eventually("status names the cause", async || {
+            let status = pipeline.succeed(&["status", "--json"]).await;
             let export = status.stdout.parse::<Value>().unwrap()["export"].take();
             let is_named = export["stop"].to_string().contains("registry is read-only");
-            (is_named && export["state"] == "retrying").then_some(())
+            is_named && export["state"] == "retrying"
         })
         .await;
 
         registry.pass();
         pipeline.catch_up().await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -92,11 +89,10 @@ mod long {
         let publisher = bed.publisher().await;
         let mut pipeline = bed.pipeline_with(&config).await;
         publisher.run("INSERT INTO t VALUES (1)").await;
-        pipeline.catch_up().await;
-        pipeline.terminate().await;
+        pipeline.finish().await;
         publisher.until_free(&bed.name).await;
         registry.refuse("", "offset=", 400);
-        let report = pipeline.run(&["teardown", "--yes"]).await.expect(0).stdout;
+        let report = pipeline.succeed(&["teardown", "--yes"]).await.stdout;
         registry.refused(1).await;
         let with_deleted = list_subjects(url, &bed.topic.name).await;
         for subject in [table, envelope] {
@@ -112,7 +108,7 @@ mod long {
         let bed = Bed::new().await.unwatched("no row is written");
         let second = Bed::new().await.unwatched("no row is written");
         bed.both(TABLE).await;
-        second.subscriber().await.run(TABLE).await;
+        second.run_on_subscriber(TABLE).await;
         let mut config = bed.config();
         kafka.configure(config.remove_section("registry"), "admin");
         let mut first = bed.pipeline_with(&config).await;
@@ -151,7 +147,7 @@ mod long {
         let bed = Bed::new().await.unwatched("no row is written");
         let second = Bed::new().await.unwatched("no row is written");
         bed.both(TABLE).await;
-        second.subscriber().await.run(TABLE).await;
+        second.run_on_subscriber(TABLE).await;
         let mut first = bed.pipeline().await;
         first.catch_up().await;
         let mut joining = bed.config();

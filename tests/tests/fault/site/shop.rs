@@ -89,10 +89,7 @@ pub(super) async fn publish_archive(site: &PatroniSite, number: usize) {
     owner.run(&publish).await;
     let subscriber = connect(&admin_url(site, "subscriber")).await;
     let exists = format!("SELECT to_regclass('archive_{number}') IS NOT NULL");
-    until("the subscriber has the archive", RECOVERY, async || {
-        subscriber.holds(&exists).await.then_some(())
-    })
-    .await;
+    subscriber.await_true_within(&exists, RECOVERY).await;
 }
 
 /// One session that takes orders, and one that migrates.

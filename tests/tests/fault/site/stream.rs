@@ -130,10 +130,7 @@ impl<'a> SiteStream<'a> {
         let publisher = shop::connect(&self.publisher_url).await;
         let is_quiet =
             format!("SELECT count(*) = 0 FROM pg_stat_activity WHERE usename = '{OWNER}'");
-        until("the application has left", RECOVERY, async || {
-            publisher.holds(&is_quiet).await.then_some(())
-        })
-        .await;
+        publisher.await_true_within(&is_quiet, RECOVERY).await;
     }
 
     /// Compares the rows, the sequence and the dumps of the schema.

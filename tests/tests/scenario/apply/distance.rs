@@ -9,15 +9,14 @@ mod long {
 
     #[tokio::test]
     async fn a_batch_that_misses_a_row_does_not_commit_unnoticed() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE TABLE whole (id int PRIMARY KEY, v int);
              CREATE TABLE holed (id text PRIMARY KEY, v int);
              CREATE TABLE few (id int PRIMARY KEY, v int); INSERT INTO few VALUES (1, 0), (2, 0);
              INSERT INTO whole SELECT generate_series(1, 3000), 0; INSERT INTO holed TABLE whole",
         )
         .await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         subscriber.run("DELETE FROM holed WHERE id = '77'").await;
         let port = subscriber.value("SHOW port").await;
         let proxy = Proxy::to(&format!("127.0.0.1:{port}")).await;
@@ -26,8 +25,7 @@ mod long {
             .set_up(bed.config().text("subscriber", "url", &url))
             .await;
         proxy.pass(Duration::from_millis(12));
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         publisher
             .run(
                 "UPDATE whole SET v = 1; DELETE FROM whole WHERE id % 9 = 0;

@@ -5,14 +5,13 @@ use walbraid_tests::log::event;
 
 #[tokio::test]
 async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE ticket (id int PRIMARY KEY, state text);
          CREATE SCHEMA repack; CREATE TABLE repack.log_2025 (id int PRIMARY KEY)",
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    pipeline.consumer().expect_in_log(event("table_skipped"));
+    pipeline.consumer().expect_event("table_skipped");
     pipeline.catch_up().await;
     let publisher = bed.publisher().await;
     for step in [
@@ -27,7 +26,7 @@ async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
         publisher.run(step).await;
     }
     pipeline.catch_up().await;
-    let report = pipeline.run(&["check"]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["check"]).await.stdout;
     assert!(report.contains("repack.log_70001: skipped"), "{report}");
     publisher
         .run(
@@ -35,8 +34,7 @@ async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
              UPDATE ticket SET state = 'closed' WHERE id < 10",
         )
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(pipeline.consumer().count_in_log(event("table_skipped")), 3);
 
     pipeline.consumer().expect_in_log("log_book");
@@ -52,7 +50,7 @@ async fn no_kind_of_change_reaches_an_excluded_table() {
     let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE kept (id int PRIMARY KEY); CREATE TABLE \"a.b\" (id int PRIMARY KEY)")
         .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher
         .run("CREATE TABLE tmp_1 (id int PRIMARY KEY, v text)")
         .await;
@@ -66,7 +64,7 @@ async fn no_kind_of_change_reaches_an_excluded_table() {
         .set("consumer", "workers", 4)
         .set("publisher", "two_phase", true);
     let mut pipeline = bed.pipeline_with(&config).await;
-    let report = pipeline.run(&["check"]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["check"]).await.stdout;
     assert!(report.contains("public.tmp_1: excluded"), "{report}");
     for step in [
         "INSERT INTO kept VALUES (1); INSERT INTO \"a.b\" VALUES (7), (8)",

@@ -7,24 +7,20 @@ const NOISE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1
 
 #[tokio::test]
 async fn a_row_with_an_xml_declaration_is_found_by_its_published_text() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (n int, x xml); ALTER TABLE t REPLICA IDENTITY FULL;
          INSERT INTO t SELECT n, '<?xml version=\"1.0\"?><a/>' FROM generate_series(1, 2) n",
     )
     .await;
     let mut pipeline = bed.pipeline().await;
     let change = "DELETE FROM t WHERE n = 1; UPDATE t SET n = 3";
-    bed.publisher().await.run(change).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    bed.run_on_publisher(change).await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_toasted_value_that_did_not_change_is_kept() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE d (id int PRIMARY KEY, big text, v int);
          CREATE TABLE i (id int PRIMARY KEY, u int NOT NULL UNIQUE, big text, v int);
          ALTER TABLE i REPLICA IDENTITY USING INDEX i_u_key;
@@ -51,16 +47,12 @@ async fn a_toasted_value_that_did_not_change_is_kept() {
     publisher
         .run("UPDATE d SET id = 2; UPDATE i SET id = 2")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_key_that_is_itself_toasted() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE k (id text, note text, v int, PRIMARY KEY (id))")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE k (id text, note text, v int, PRIMARY KEY (id))").await;
     bed.both("ALTER TABLE k ALTER id SET STORAGE EXTERNAL, ALTER note SET STORAGE EXTERNAL")
         .await;
     let mut pipeline = bed.pipeline().await;
@@ -72,19 +64,16 @@ async fn a_key_that_is_itself_toasted() {
         .await;
     publisher.run("UPDATE k SET v = 1").await;
     publisher.run("UPDATE k SET id = reverse(id)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     publisher.run("DELETE FROM k").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn equal_rows_without_a_key_are_changed_one_at_a_time() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE nn (a int, b int); ALTER TABLE nn REPLICA IDENTITY FULL")
-        .await;
+    let bed =
+        Bed::bare_with("CREATE TABLE nn (a int, b int); ALTER TABLE nn REPLICA IDENTITY FULL")
+            .await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher
@@ -103,34 +92,27 @@ async fn equal_rows_without_a_key_are_changed_one_at_a_time() {
     publisher
         .run(&format!("DELETE FROM nn WHERE ctid = {one}"))
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_composite_of_nulls_is_not_null_and_rows_without_columns_are_counted() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TYPE pair AS (x int, y text);
          CREATE TABLE c (a int, p pair); ALTER TABLE c REPLICA IDENTITY FULL;
          CREATE TABLE none (); ALTER TABLE none REPLICA IDENTITY FULL",
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    let publisher = bed.publisher().await;
-    publisher
-        .run(
-            "INSERT INTO c VALUES (1, NULL), (1, (NULL, NULL)), (1, NULL), (1, (NULL, NULL));
+    bed.run_on_publisher(
+        "INSERT INTO c VALUES (1, NULL), (1, (NULL, NULL)), (1, NULL), (1, (NULL, NULL));
              DELETE FROM c WHERE ctid = '(0,2)'; UPDATE c SET a = 2 WHERE ctid = '(0,4)';
              UPDATE c SET a = 3 WHERE ctid = '(0,1)';
              INSERT INTO none DEFAULT VALUES; INSERT INTO none DEFAULT VALUES;
              INSERT INTO none DEFAULT VALUES; DELETE FROM none WHERE ctid = '(0,2)'",
-        )
-        .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    )
+    .await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -171,16 +153,13 @@ async fn rows_are_found_by_domains_over_types_of_every_kind() {
     let publisher = bed.publisher().await;
     publisher.run(&insert).await;
     publisher.run(&change).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn identity_changes_on_the_way() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, u int NOT NULL UNIQUE, v int)")
-        .await;
+    let bed =
+        Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, u int NOT NULL UNIQUE, v int)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher
@@ -198,15 +177,12 @@ async fn identity_changes_on_the_way() {
             .run("DELETE FROM t WHERE id = (SELECT max(id) FROM t)")
             .await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn tables_whose_rows_cannot_be_found_well_are_told_before_the_first_row() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE nothing (id int PRIMARY KEY); ALTER TABLE nothing REPLICA IDENTITY NOTHING;
          CREATE TABLE later (id int PRIMARY KEY DEFERRABLE);
          CREATE TABLE plain (id int);
@@ -242,15 +218,14 @@ async fn tables_whose_rows_cannot_be_found_well_are_told_before_the_first_row() 
         "no index of table \"public.keyed\" serves to find rows by id",
     ];
     let mut pipeline = bed.set_up(&bed.config()).await;
-    let check = pipeline.run(&["check"]).await.expect(0).stdout;
+    let check = pipeline.succeed(&["check"]).await.stdout;
     for part in slow.iter().chain([&refused, &hidden, &"child (to_fine)"]) {
         assert!(check.contains(part), "{part}: {check}");
     }
     for fits in ["public.fine", "public.half"] {
         assert!(!check.contains(fits), "{check}");
     }
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline
         .producer()
         .wait_for_log(event("no_replica_identity").with(refused))
@@ -283,9 +258,7 @@ async fn tables_whose_rows_cannot_be_found_well_are_told_before_the_first_row() 
              UPDATE keyed SET id = 3 WHERE id = 1; DELETE FROM keyed WHERE id = 2",
         )
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -308,7 +281,7 @@ async fn a_partition_keeps_its_identity_when_its_root_becomes_full() {
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    let check = pipeline.run(&["check"]).await.expect(0).stdout;
+    let check = pipeline.succeed(&["check"]).await.stdout;
     let told = "partitions have a different replica identity from their root: public.keyless, \
                 public.root";
     assert!(check.contains(told), "{check}");
@@ -332,9 +305,7 @@ async fn a_partition_keeps_its_identity_when_its_root_becomes_full() {
         )
         .await;
     publisher.run("DELETE FROM root WHERE id % 3 = 0").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// A key on the publisher and on the subscriber, and two values of it.
@@ -358,7 +329,7 @@ const KEYS: &[(&str, &str, [&str; 2])] = &[
 #[tokio::test]
 async fn rows_are_found_where_the_subscriber_rounds() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for (number, (published, held, _)) in KEYS.iter().enumerate() {
         for (session, kind) in [(&publisher, published), (&subscriber, held)] {
             session
@@ -387,15 +358,12 @@ async fn rows_are_found_where_the_subscriber_rounds() {
             publisher.run(&format!("DELETE FROM {table}")).await;
         }
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn rows_that_only_their_index_tells_apart() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE COLLATION insensitive (provider = icu, locale = 'und-u-ks-level2',
                                        deterministic = false);
          CREATE TABLE n (name text COLLATE insensitive NOT NULL, v int);
@@ -428,7 +396,5 @@ async fn rows_that_only_their_index_tells_apart() {
             .run(&format!("UPDATE {table} SET v = 4 WHERE v = 3"))
             .await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }

@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::soak;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 use walbraid_tests::watch::Watch;
 
 const TRANSACTIONS: u32 = 4_000;
@@ -87,31 +87,30 @@ fn build_load(seed: u64) -> String {
 async fn await_transaction(bed: &Bed, number: u32) {
     let subscriber = bed.subscriber().await;
     let query = format!("SELECT n >= {number} FROM clock");
-    until("the transaction is applied", PATIENCE, async || {
-        (subscriber.value(&query).await == "t").then_some(())
+    eventually("the transaction is applied", async || {
+        subscriber.value(&query).await == "t"
     })
     .await;
 }
 
 /// Sets up a stream, and writes the load to Kafka.
 async fn write_backlog(bed: &Bed, seed: u64) -> Pipeline {
-    bed.publisher().await.run(TABLES).await;
+    bed.run_on_publisher(TABLES).await;
     let mut config = bed.config();
     config
         .set("consumer", "workers", 8)
         .set("consumer", "group", 32)
         .text("consumer", "parallel_safe", "public.account");
     let mut pipeline = bed.set_up(&config).await;
-    bed.subscriber().await.run(STALL).await;
+    bed.run_on_subscriber(STALL).await;
     pipeline.start_producer();
-    bed.publisher().await.run(&build_load(seed)).await;
+    bed.run_on_publisher(&build_load(seed)).await;
     pipeline
 }
 
 /// The counts that the stopped consumer has saved.
 async fn read_explained(pipeline: &Pipeline) -> Value {
-    let explain = pipeline.run(&["explain", "--json"]).await.expect(0);
-    let explain: Value = serde_json::from_str(&explain.stdout).unwrap();
+    let explain = pipeline.succeed(&["explain", "--json"]).await.json();
     explain["lanes"][0].clone()
 }
 

@@ -14,9 +14,7 @@ async fn names_with_capitals_quotes_dots_and_foreign_letters_stay_apart() {
         r#"public."1st""#,
         r#"public."_x0031_st""#,
     ];
-    let bed = Bed::new().await.bare();
-    bed.both(r#"CREATE SCHEMA "My Schema"; CREATE SCHEMA "my.schema""#)
-        .await;
+    let bed = Bed::bare_with(r#"CREATE SCHEMA "My Schema"; CREATE SCHEMA "my.schema""#).await;
     for table in tables {
         bed.both(&format!(
             r#"CREATE TABLE {table} ("Ünï Cødé" int PRIMARY KEY, "select" text, "a.b" int,
@@ -37,9 +35,7 @@ async fn names_with_capitals_quotes_dots_and_foreign_letters_stay_apart() {
             ))
             .await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// Escaped, schema and table together have 880 characters; a registry may keep fewer of a subject.
@@ -63,9 +59,7 @@ async fn names_of_63_characters_that_all_need_escaping() {
         publisher.run(&insert).await;
         publisher.run(&format!("UPDATE {table} SET v = 'c'")).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
-    let removed = pipeline.run(&["teardown"]).await.expect(0).stdout;
+    pipeline.finish_equal(&bed).await;
+    let removed = pipeline.succeed(&["teardown"]).await.stdout;
     assert_eq!(removed.matches("removed subject").count(), 3, "{removed}");
 }

@@ -4,12 +4,10 @@
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use serde_json::Value;
 use tokio::task::JoinSet;
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 use walbraid_tests::watch::Watch;
 
 /// Fires in replica mode for each row of all tables of the test: work that waits in the server.
@@ -67,12 +65,11 @@ impl Load {
             .set("consumer", "workers", 8)
             .set("consumer", "group", 1)
             .set("consumer", "parallel_safe", self.safe);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
-        bed.publisher().await.run(self.opening).await;
+        let pipeline = bed.produce_with(&config).await;
+        bed.run_on_publisher(self.opening).await;
         let turns = format!("SELECT generate_series(0, {SESSIONS}), 0");
         let turns = format!("INSERT INTO turn_a {turns}; INSERT INTO turn_b {turns}");
-        bed.publisher().await.run(&turns).await;
+        bed.run_on_publisher(&turns).await;
         let seed: u64 = rand::random();
         eprintln!("seed {seed}");
         let mut running = JoinSet::new();
@@ -106,11 +103,10 @@ impl Load {
 
 /// Fails the test if every transaction was applied alone.
 async fn ran_in_parallel(pipeline: &Pipeline) {
-    until("some transaction ran beside others", PATIENCE, async || {
-        let explain = pipeline.run(&["explain", "--json"]).await.expect(0);
-        let explain: Value = serde_json::from_str(&explain.stdout).unwrap();
+    eventually("some transaction ran beside others", async || {
+        let explain = pipeline.succeed(&["explain", "--json"]).await.json();
         let parallel = explain["lanes"][0]["transactions"]["NO_CONFLICT"].as_u64();
-        (parallel > Some(0)).then_some(())
+        parallel > Some(0)
     })
     .await;
 }
@@ -297,11 +293,8 @@ async fn parallel_apply_while_a_unique_index_is_added() {
     let bed = Bed::new().await.bare();
     let mut pipeline = LOAD.written(&bed).await;
     let watch = LOAD.watch(&bed).await;
-    pipeline.start_consumer();
-    pipeline.consumer().wait_for_log(event("lane_taken")).await;
-    let subscriber = bed.subscriber().await;
-    subscriber
-        .run("CREATE UNIQUE INDEX CONCURRENTLY unique_address ON mail (address)")
+    pipeline.spawn_consumer().await_event("lane_taken").await;
+    bed.run_on_subscriber("CREATE UNIQUE INDEX CONCURRENTLY unique_address ON mail (address)")
         .await;
     // Both sides have it now: whatever hands a value on must keep its order.
     let session = bed.publisher().await;

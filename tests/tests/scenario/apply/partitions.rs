@@ -2,6 +2,7 @@
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
+use walbraid_tests::text::AssertText;
 
 use crate::case::Step::{Both, Run};
 use crate::case::{Case, alike, apart, check, check_every_writer, make, work};
@@ -119,7 +120,7 @@ async fn partitions_come_and_go_while_they_are_published_by_leaf() {
 #[tokio::test]
 async fn partitions_come_and_go_while_they_are_published_by_root() {
     let bed = Bed::new().await.bare();
-    bed.publisher().await.run(UNDER_THE_ROOT).await;
+    bed.run_on_publisher(UNDER_THE_ROOT).await;
     make(&bed, ALIKE).await;
     let mut pipeline = bed.pipeline().await;
     // The producer does not poll after every ATTACH and DETACH, and the consumer can see one of
@@ -136,14 +137,14 @@ async fn partitions_come_and_go_while_they_are_published_by_root() {
 #[tokio::test]
 async fn a_root_is_applied_to_a_table_that_is_partitioned_otherwise_or_not_at_all() {
     let bed = Bed::new().await.bare();
-    bed.publisher().await.run(UNDER_THE_ROOT).await;
+    bed.run_on_publisher(UNDER_THE_ROOT).await;
     check(&bed, OTHERWISE).await;
 }
 
 #[tokio::test]
 async fn partitioned_tables_are_repaired_and_copied() {
     let bed = Bed::new().await.bare();
-    bed.publisher().await.run(UNDER_THE_ROOT).await;
+    bed.run_on_publisher(UNDER_THE_ROOT).await;
     check_every_writer(&bed, OTHERWISE).await;
 }
 
@@ -161,7 +162,7 @@ async fn rows_move_between_partitions_while_others_are_updated() {
     for root in [false, true] {
         let bed = Bed::new().await.bare();
         if root {
-            bed.publisher().await.run(UNDER_THE_ROOT).await;
+            bed.run_on_publisher(UNDER_THE_ROOT).await;
         }
         make(&bed, TABLES).await;
         let mut config = bed.config();
@@ -179,9 +180,7 @@ async fn rows_move_between_partitions_while_others_are_updated() {
             let updated = format!("UPDATE busy SET v = v + 1 WHERE id > 500 AND id < {from}");
             tokio::join!(moving.run(&moved), updating.run(&updated));
         }
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }
 
@@ -189,8 +188,7 @@ async fn rows_move_between_partitions_while_others_are_updated() {
 async fn a_partition_that_the_subscriber_lacks_stops_by_its_name() {
     let tables = "CREATE TABLE ev (id int) PARTITION BY RANGE (id);
          CREATE TABLE ev_0 PARTITION OF ev FOR VALUES FROM (0) TO (10)";
-    let bed = Bed::new().await.bare();
-    bed.both(tables).await;
+    let bed = Bed::bare_with(tables).await;
     let mut pipeline = bed.pipeline().await;
     let late = "CREATE TABLE \"ev 1\" PARTITION OF ev FOR VALUES FROM (10) TO (20)";
     let publisher = bed.publisher().await;
@@ -198,14 +196,10 @@ async fn a_partition_that_the_subscriber_lacks_stops_by_its_name() {
     publisher.run(late).await;
     publisher.run("INSERT INTO ev VALUES (11)").await;
     let message = pipeline.consumer().stops(26).await;
-    assert!(
-        message.contains("relation \"public\".\"ev 1\" does not exist"),
-        "{message}"
-    );
-    bed.subscriber().await.run(late).await;
+    message.assert_has(&["relation \"public\".\"ev 1\" does not exist"]);
+    bed.run_on_subscriber(late).await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
 
     // Under the root's name the partition is not named in the log: the subscriber says it.
     publisher.run(UNDER_THE_ROOT).await;
@@ -213,13 +207,8 @@ async fn a_partition_that_the_subscriber_lacks_stops_by_its_name() {
     publisher.run(later).await;
     publisher.run("INSERT INTO ev VALUES (21)").await;
     let message = pipeline.consumer().stops(27).await;
-    assert!(
-        message.contains("no partition of relation \"ev\" found for row"),
-        "{message}"
-    );
-    bed.subscriber().await.run(later).await;
+    message.assert_has(&["no partition of relation \"ev\" found for row"]);
+    bed.run_on_subscriber(later).await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }

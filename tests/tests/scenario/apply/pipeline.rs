@@ -6,8 +6,7 @@ use walbraid_tests::watch::Watch;
 
 #[tokio::test]
 async fn a_mixed_load_arrives_and_no_reader_sees_half_of_a_transaction() {
-    let bed = Bed::new().await.bare();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::bare_with(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
     bank::open(&bed.publisher().await).await;
@@ -20,52 +19,39 @@ async fn a_mixed_load_arrives_and_no_reader_sees_half_of_a_transaction() {
 
 #[tokio::test]
 async fn what_was_committed_while_nothing_ran_arrives() {
-    let bed = Bed::new().await.bare();
-    bed.both(bank::SCHEMA).await;
+    let bed = Bed::bare_with(bank::SCHEMA).await;
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
 
     bank::load(&bed.publisher_url, rand::random(), 2, 200).await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.start();
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn each_transaction_is_one_target_transaction_where_the_group_is_one() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let mut config = bed.config();
     config.set("consumer", "group", 1);
-    let mut pipeline = bed.set_up(&config).await;
-    pipeline.start_producer();
+    let mut pipeline = bed.produce_with(&config).await;
     let publisher = bed.publisher().await;
     for id in 0..200 {
         let insert = format!("INSERT INTO t VALUES ({id}, 0), (-{id} - 1, 0)");
         publisher.run(&insert).await;
     }
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let subscriber = bed.subscriber().await;
-    assert_eq!(
-        subscriber
-            .value("SELECT count(DISTINCT xmin::text) FROM t")
-            .await,
-        "200"
-    );
+    subscriber
+        .assert_value("SELECT count(DISTINCT xmin::text) FROM t", "200")
+        .await;
     pipeline.terminate().await;
 }
 
 #[tokio::test]
 async fn the_order_of_commits_is_kept_across_sessions() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE a (n bigint); CREATE TABLE b (n bigint)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE a (n bigint); CREATE TABLE b (n bigint)").await;
     bed.both("INSERT INTO a VALUES (0); INSERT INTO b VALUES (0)")
         .await;
     bed.both("ALTER TABLE a REPLICA IDENTITY FULL; ALTER TABLE b REPLICA IDENTITY FULL")
@@ -86,8 +72,7 @@ async fn the_order_of_commits_is_kept_across_sessions() {
 
 #[tokio::test]
 async fn a_transaction_rolled_back_leaves_nothing() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher
@@ -102,19 +87,15 @@ async fn a_transaction_rolled_back_leaves_nothing() {
         .await;
     pipeline.catch_up().await;
     let subscriber = bed.subscriber().await;
-    assert_eq!(
-        subscriber
-            .value("SELECT string_agg(id::text, ',') FROM t")
-            .await,
-        "1,4"
-    );
+    subscriber
+        .assert_value("SELECT string_agg(id::text, ',') FROM t", "1,4")
+        .await;
     pipeline.terminate().await;
 }
 
 #[tokio::test]
 async fn time_limits_and_text_settings_of_the_databases_change_nothing() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id int PRIMARY KEY, names text[], day date, span interval, ratio float8);
          CREATE TABLE local (id int PRIMARY KEY,
              day timestamptz CHECK (day = date_trunc('day', day)), at timestamp, born text);
@@ -131,34 +112,30 @@ async fn time_limits_and_text_settings_of_the_databases_change_nothing() {
          END $$",
     )
     .await;
-    bed.subscriber()
-        .await
-        .run(
-            "ALTER TABLE local ALTER at TYPE timestamptz, ALTER born TYPE date USING NULL,
+    bed.run_on_subscriber(
+        "ALTER TABLE local ALTER at TYPE timestamptz, ALTER born TYPE date USING NULL,
                  ADD loaded timestamp DEFAULT now()",
-        )
-        .await;
+    )
+    .await;
     let mut pipeline = bed.pipeline().await;
     for id in [1, 2] {
-        bed.publisher()
-            .await
-            .run(&format!(
-                "SET array_nulls = on; INSERT INTO t VALUES ({id}, '{{NULL,\"NULL\"}}', \
+        bed.run_on_publisher(&format!(
+            "SET array_nulls = on; INSERT INTO t VALUES ({id}, '{{NULL,\"NULL\"}}', \
                  '2026-02-01', '-1 mon 2 days -3:00', 0.1::float8 + 0.2)"
-            ))
-            .await;
+        ))
+        .await;
         pipeline.catch_up().await;
     }
     // Days, and times without a zone, are those of the database's zone, and days of text are in its
     // order.
     let insert = "INSERT INTO local VALUES (1, '2026-01-02', '2026-01-02 12:00', '03/04/2026')";
-    bed.publisher().await.run(insert).await;
+    bed.run_on_publisher(insert).await;
     pipeline.catch_up().await;
     let is_local = "SELECT at = '2026-01-02 12:00+01' AND now()::timestamp - loaded < '30 min'
              AND born = '2026-04-03' FROM local";
     assert!(bed.subscriber().await.holds(is_local).await);
-    bed.subscriber().await.run("DROP TABLE local").await;
-    bed.publisher().await.run("DROP TABLE local").await;
+    bed.run_on_subscriber("DROP TABLE local").await;
+    bed.run_on_publisher("DROP TABLE local").await;
     bed.assert_equal().await;
     pipeline.terminate().await;
 }

@@ -3,6 +3,7 @@
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::Session;
+use walbraid_tests::text::AssertText;
 
 /// A column on both sides, a value that only the publisher's takes, what the stop says, and what
 /// lets the subscriber take it.
@@ -93,14 +94,12 @@ const CASES: &[Case] = &[
 #[tokio::test]
 async fn values_that_the_subscriber_does_not_take_are_told_by_column_and_type() {
     let bed = Bed::new().await.bare();
-    bed.publisher()
-        .await
-        .run("CREATE TYPE mood AS ENUM ('calm', 'secret')")
+    bed.run_on_publisher("CREATE TYPE mood AS ENUM ('calm', 'secret')")
         .await;
-    bed.subscriber()
-        .await
-        .run("CREATE TYPE mood AS ENUM ('calm'); CREATE DOMAIN positive AS int CHECK (VALUE > 0)")
-        .await;
+    bed.run_on_subscriber(
+        "CREATE TYPE mood AS ENUM ('calm'); CREATE DOMAIN positive AS int CHECK (VALUE > 0)",
+    )
+    .await;
     let mut pipeline = bed.pipeline().await;
     for (number, case) in CASES.iter().enumerate() {
         let table = format!("t{number}");
@@ -140,16 +139,13 @@ async fn a_character_that_the_subscribers_encoding_lacks_is_told_by_column_and_n
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1, 'é¿ß')").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     publisher.run("INSERT INTO t VALUES (2, 'Ω🐘')").await;
     let message = pipeline.consumer().stops(27).await;
-    for says in [
+    message.assert_has(&[
         "in encoding \"UTF8\" has no equivalent in encoding \"LATIN1\"",
         "Relation: \"public\".\"t\". Column: \"v\".",
-    ] {
-        assert!(message.contains(says), "{message}");
-    }
+    ]);
     for value in ["Ω", "0xce", "0xf0"] {
         assert!(!message.contains(value), "{message}");
     }

@@ -2,22 +2,19 @@
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
+use walbraid_tests::text::AssertText;
 
 #[tokio::test]
 async fn columns_are_matched_by_name() {
     let bed = Bed::new().await.bare();
-    bed.publisher()
-        .await
-        .run("CREATE TABLE t (id int PRIMARY KEY, a text, b int, c varchar(5))")
+    bed.run_on_publisher("CREATE TABLE t (id int PRIMARY KEY, a text, b int, c varchar(5))")
         .await;
-    bed.subscriber()
-        .await
-        .run(
-            "CREATE TABLE t (c text, extra int DEFAULT 7, gone int, b bigint,
+    bed.run_on_subscriber(
+        "CREATE TABLE t (c text, extra int DEFAULT 7, gone int, b bigint,
                  id bigint PRIMARY KEY, a text);
              ALTER TABLE t DROP gone",
-        )
-        .await;
+    )
+    .await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher
@@ -26,8 +23,7 @@ async fn columns_are_matched_by_name() {
     publisher
         .run("UPDATE t SET b = -b WHERE id > 5; DELETE FROM t WHERE id = 1")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     let subscriber = bed.subscriber().await;
     assert!(subscriber.holds("SELECT bool_and(extra = 7) FROM t").await);
     pipeline.terminate().await;
@@ -35,8 +31,7 @@ async fn columns_are_matched_by_name() {
 
 #[tokio::test]
 async fn columns_that_the_subscriber_makes_itself() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE g (id int PRIMARY KEY, x int,
              y int GENERATED ALWAYS AS (x * 2) STORED UNIQUE);
          CREATE TABLE ia (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, v int);
@@ -45,19 +40,15 @@ async fn columns_that_the_subscriber_makes_itself() {
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    let publisher = bed.publisher().await;
-    publisher
-        .run(
-            "INSERT INTO g VALUES (1, 1), (2, 2); DELETE FROM g WHERE id = 1; UPDATE g SET x = 1;
+    bed.run_on_publisher(
+        "INSERT INTO g VALUES (1, 1), (2, 2); DELETE FROM g WHERE id = 1; UPDATE g SET x = 1;
              INSERT INTO ia (v) SELECT generate_series(1, 5); UPDATE ia SET v = -v;
              INSERT INTO child SELECT id FROM ia WHERE id < 3;
              UPDATE ia SET id = DEFAULT WHERE id = 4;
              INSERT INTO ib (v) SELECT generate_series(1, 5); UPDATE ib SET v = -v, id = id + 100",
-        )
-        .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    )
+    .await;
+    pipeline.finish_equal(&bed).await;
 }
 
 /// A table `g` whose columns `v` and `w` the subscriber generates.
@@ -65,12 +56,12 @@ async fn generated() -> (Bed, Pipeline) {
     let bed = Bed::new().await.bare();
     let table = "CREATE TABLE g (id int PRIMARY KEY, x numeric, s text";
     let plain = format!("{table}, v numeric, w text)");
-    bed.publisher().await.run(&plain).await;
+    bed.run_on_publisher(&plain).await;
     let generated = format!(
         "{table}, v numeric GENERATED ALWAYS AS (x * 2) STORED UNIQUE,
          w varchar(3) GENERATED ALWAYS AS (substr(s, 1, 3)) STORED)"
     );
-    bed.subscriber().await.run(&generated).await;
+    bed.run_on_subscriber(&generated).await;
     let pipeline = bed.pipeline().await;
     (bed, pipeline)
 }
@@ -78,18 +69,14 @@ async fn generated() -> (Bed, Pipeline) {
 #[tokio::test]
 async fn a_published_column_that_the_subscriber_generates_alike_is_equal() {
     let (bed, mut pipeline) = generated().await;
-    let publisher = bed.publisher().await;
-    publisher
-        .run(
-            "INSERT INTO g VALUES (1, 1.50, 'abcd', 3.00, 'abc'); INSERT INTO g VALUES (2);
+    bed.run_on_publisher(
+        "INSERT INTO g VALUES (1, 1.50, 'abcd', 3.00, 'abc'); INSERT INTO g VALUES (2);
              DELETE FROM g WHERE id = 2;
              INSERT INTO g VALUES (3, 2, '', 4, ''); UPDATE g SET x = 5, v = 10 WHERE id = 1;
              UPDATE g SET id = 4 WHERE id = 3",
-        )
-        .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    )
+    .await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -111,24 +98,19 @@ async fn a_published_column_that_the_subscriber_generates_otherwise_stops() {
              than was published: \"v\", \"w\"";
         assert!(message.contains(words), "{message}");
         assert_eq!(bed.subscriber().await.value("SELECT v FROM g").await, "2");
-        bed.subscriber()
-            .await
-            .run(
-                "ALTER TABLE g ALTER v DROP EXPRESSION, ALTER w DROP EXPRESSION;
+        bed.run_on_subscriber(
+            "ALTER TABLE g ALTER v DROP EXPRESSION, ALTER w DROP EXPRESSION;
                  ALTER TABLE g ALTER w TYPE text",
-            )
-            .await;
+        )
+        .await;
         pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }
 
 #[tokio::test]
 async fn a_rule_that_would_swallow_changes_stops() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let subscriber = bed.subscriber().await;
     subscriber
         .run(
@@ -137,32 +119,20 @@ async fn a_rule_that_would_swallow_changes_stops() {
         )
         .await;
     let mut pipeline = bed.pipeline().await;
-    bed.publisher()
-        .await
-        .run("INSERT INTO t VALUES (1, -1)")
-        .await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1, -1)").await;
     let message = pipeline.consumer().stops(26).await;
-    assert!(
-        message.contains("has a rule that fires: \"positive\""),
-        "{message}"
-    );
+    message.assert_has(&["has a rule that fires: \"positive\""]);
     subscriber.run("ALTER TABLE t ENABLE RULE positive").await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_table_that_changes_in_the_middle_of_a_transaction() {
     let bed = Bed::new().await.bare();
-    bed.publisher()
-        .await
-        .run("CREATE TABLE t (id int PRIMARY KEY, a int)")
+    bed.run_on_publisher("CREATE TABLE t (id int PRIMARY KEY, a int)")
         .await;
-    bed.subscriber()
-        .await
-        .run("CREATE TABLE t (b text, id int PRIMARY KEY, a int, d int)")
+    bed.run_on_subscriber("CREATE TABLE t (b text, id int PRIMARY KEY, a int, d int)")
         .await;
     let mut pipeline = bed.pipeline().await;
     // The producer may see both columns that are named b.
@@ -179,29 +149,22 @@ async fn a_table_that_changes_in_the_middle_of_a_transaction() {
              INSERT INTO t VALUES (5, 5, 'five'); UPDATE t SET b = 'x'",
         )
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_table_created_while_the_pipeline_runs() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
-    bed.subscriber()
-        .await
-        .run("CREATE TABLE late (id int PRIMARY KEY, v text)")
+    bed.run_on_subscriber("CREATE TABLE late (id int PRIMARY KEY, v text)")
         .await;
     publisher
         .run("CREATE TABLE late (id int PRIMARY KEY, v text); INSERT INTO late VALUES (1, 'a')")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -218,39 +181,30 @@ async fn partitions_under_their_own_names_and_under_the_roots() {
          UPDATE ev SET region = 'b' WHERE id % 2 = 0; UPDATE ev SET v = -v;
          DELETE FROM ev WHERE id < 10";
     publisher.run(work).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     publisher
         .run("ALTER PUBLICATION everything SET (publish_via_partition_root = true)")
         .await;
     publisher.run("TRUNCATE ev").await;
     publisher.run(work).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn subscriber_triggers_fire_as_in_native_replication() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
-    bed.subscriber()
-        .await
-        .run(
-            "CREATE TABLE fired (name text);
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
+    bed.run_on_subscriber(
+        "CREATE TABLE fired (name text);
              CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
                  $$ BEGIN INSERT INTO public.fired VALUES (tg_name); RETURN new; END $$;
              CREATE TRIGGER origin BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION note();
              CREATE TRIGGER replica BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION note();
              CREATE TRIGGER always BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION note();
              ALTER TABLE t ENABLE REPLICA TRIGGER replica, ENABLE ALWAYS TRIGGER always",
-        )
-        .await;
+    )
+    .await;
     let mut pipeline = bed.pipeline().await;
-    bed.publisher()
-        .await
-        .run("INSERT INTO t VALUES (1), (2)")
-        .await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1), (2)").await;
     pipeline.catch_up().await;
     let fired = "SELECT string_agg(name, ',' ORDER BY name) FROM fired";
     assert_eq!(

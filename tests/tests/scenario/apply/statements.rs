@@ -123,9 +123,7 @@ async fn statements_of_every_kind_arrive_as_the_rows_that_they_changed() {
 /// With blocks before the commit a savepoint that is rolled back is taken out again.
 #[tokio::test]
 async fn ten_thousand_savepoints_and_a_copy() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE sp (id int PRIMARY KEY, v text)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE sp (id int PRIMARY KEY, v text)").await;
     let publisher = bed.publisher().await;
     let small = format!(
         "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
@@ -153,9 +151,7 @@ async fn ten_thousand_savepoints_and_a_copy() {
     publisher
         .run("COPY sp (id) FROM PROGRAM 'seq 20001 40000'")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -181,7 +177,5 @@ async fn two_sessions_truncate_crosswise() {
     }
     first.run("TRUNCATE a, b CONTINUE IDENTITY").await;
     first.run("INSERT INTO b VALUES (7)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }

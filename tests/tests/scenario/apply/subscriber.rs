@@ -94,8 +94,7 @@ const TROUBLES: &[Trouble] = &[
 
 #[tokio::test]
 async fn a_right_that_is_taken_away_and_a_policy_stop_by_table_and_nothing_is_lost() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (LIKE t INCLUDING ALL);
          CREATE TABLE owned (LIKE t INCLUDING ALL)",
     )
@@ -127,8 +126,7 @@ async fn a_right_that_is_taken_away_and_a_policy_stop_by_table_and_nothing_is_lo
             .run(&trouble.mended.replace("{role}", &role))
             .await;
         pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
     }
     pipeline.terminate().await;
     let gone = format!("DROP OWNED BY {role} CASCADE; DROP ROLE {role}");
@@ -138,8 +136,7 @@ async fn a_right_that_is_taken_away_and_a_policy_stop_by_table_and_nothing_is_lo
 /// Partitions that are truncated together are truncated as their root.
 #[tokio::test]
 async fn check_names_a_root_that_may_not_be_truncated() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE par (id int PRIMARY KEY); CREATE TABLE owned (id int PRIMARY KEY);
          CREATE TABLE chi (id int PRIMARY KEY REFERENCES par) PARTITION BY HASH (id);
          CREATE TABLE chi_1 PARTITION OF chi FOR VALUES WITH (MODULUS 2, REMAINDER 0);
@@ -260,8 +257,7 @@ CREATE FUNCTION public.format_type(pg_catalog.oid, pg_catalog.int4) RETURNS pg_c
 
 #[tokio::test]
 async fn operators_functions_and_types_of_the_users_own_are_not_taken_for_the_servers() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TYPE mood AS ENUM ('calm', 'other');
          CREATE TABLE t (id int PRIMARY KEY, v int, w text, m mood);
          CREATE TABLE f (id int, v int, w text, m mood); ALTER TABLE f REPLICA IDENTITY FULL",
@@ -290,10 +286,9 @@ async fn operators_functions_and_types_of_the_users_own_are_not_taken_for_the_se
         ] {
             publisher.run(work).await;
         }
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.run(&["check"]).await.expect(0);
-        pipeline.run(&["explain"]).await.expect(0);
+        pipeline.catch_up_equal(&bed).await;
+        pipeline.succeed(&["check"]).await;
+        pipeline.succeed(&["explain"]).await;
         pipeline.terminate().await;
     }
 }
@@ -335,10 +330,9 @@ async fn triggers_fire_once_for_a_row_also_after_a_session_was_ended() {
     pipeline.catch_up().await;
     let fired = "SELECT string_agg(name || ' ' || n, ', ' ORDER BY name) FROM
         (SELECT name, count(*) || ' ' || count(DISTINCT id) AS n FROM fired GROUP BY name) AS f";
-    assert_eq!(
-        subscriber.value(fired).await,
-        "always 250 250, replica 250 250"
-    );
+    subscriber
+        .assert_value(fired, "always 250 250, replica 250 250")
+        .await;
     pipeline.terminate().await;
 }
 
@@ -347,7 +341,7 @@ async fn triggers_fire_once_for_a_row_also_after_a_session_was_ended() {
 async fn a_subscriber_that_is_a_publisher_too_keeps_what_it_knows_of_its_streams() {
     let (first, second) = (Bed::new().await.bare(), Bed::new().await.bare());
     let table = "CREATE TABLE t (id int PRIMARY KEY, v int)";
-    first.publisher().await.run(table).await;
+    first.run_on_publisher(table).await;
     second.both(table).await;
     let mut config = first.config();
     config.text("subscriber", "url", &second.publisher_url);

@@ -1,6 +1,7 @@
 //! Tables of every shape, and statements that write them anew.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::text::AssertText;
 
 use crate::case::Step::{Both, Run};
 use crate::case::{Case, alike, apart, check, check_every_writer};
@@ -115,8 +116,7 @@ async fn tables_of_every_shape_are_repaired_and_copied() {
 #[tokio::test]
 async fn a_table_of_1600_columns_is_changed_by_many_rows_at_once() {
     let columns: String = (1..1600).map(|number| format!(", c{number} int")).collect();
-    let bed = Bed::new().await.bare();
-    bed.both(&format!(
+    let bed = Bed::bare_with(&format!(
         "CREATE TABLE wide (id int PRIMARY KEY{columns});
          CREATE TABLE whole (id int{columns}); ALTER TABLE whole REPLICA IDENTITY FULL"
     ))
@@ -132,9 +132,7 @@ async fn a_table_of_1600_columns_is_changed_by_many_rows_at_once() {
     ] {
         publisher.run(work).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -142,22 +140,14 @@ async fn a_column_of_the_subscriber_that_nobody_fills_stops_by_name_until_it_has
     let bed = Bed::new().await.bare();
     let table = "CREATE TABLE t (id int PRIMARY KEY)";
     bed.both(table).await;
-    bed.subscriber()
-        .await
-        .run("ALTER TABLE t ADD \"Made by\" text NOT NULL")
+    bed.run_on_subscriber("ALTER TABLE t ADD \"Made by\" text NOT NULL")
         .await;
     let mut pipeline = bed.pipeline().await;
-    let publisher = bed.publisher().await;
-    publisher.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     let message = pipeline.consumer().stops(26).await;
-    assert!(
-        message.contains("relation \"public\".\"t\"") && message.contains("\"Made by\""),
-        "{message}"
-    );
+    message.assert_has(&["relation \"public\".\"t\"", "\"Made by\""]);
     let mend = "ALTER TABLE t ALTER \"Made by\" SET DEFAULT 'walbraid'";
-    bed.subscriber().await.run(mend).await;
+    bed.run_on_subscriber(mend).await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }

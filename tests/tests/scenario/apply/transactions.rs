@@ -6,9 +6,7 @@ use walbraid_tests::bed::Bed;
 
 #[tokio::test]
 async fn a_transaction_of_many_rows_travels_in_parts() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v text)").await;
     let mut config = bed.config();
     config.set("producer", "record_bytes_max", 20_000);
     let mut pipeline = bed.pipeline_with(&config).await;
@@ -19,8 +17,7 @@ async fn a_transaction_of_many_rows_travels_in_parts() {
     publisher
         .run("UPDATE t SET v = v || id; DELETE FROM t WHERE id % 3 = 0")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert!(
         bed.topic.records().await.len() > 100,
         "the transaction was not split"
@@ -30,9 +27,7 @@ async fn a_transaction_of_many_rows_travels_in_parts() {
 
 #[tokio::test]
 async fn a_row_larger_than_a_record_is_split_and_joined() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v text, b bytea)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v text, b bytea)").await;
     bed.both("ALTER TABLE t REPLICA IDENTITY FULL").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
@@ -51,19 +46,14 @@ async fn a_row_larger_than_a_record_is_split_and_joined() {
             "UPDATE t SET b = decode({noise}, 'hex') WHERE id = 1"
         ))
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     publisher.run("DELETE FROM t").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn keys_handed_on_and_swapped_inside_a_transaction() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE e (id int PRIMARY KEY, v text)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE e (id int PRIMARY KEY, v text)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher
@@ -85,16 +75,12 @@ async fn keys_handed_on_and_swapped_inside_a_transaction() {
         )
         .await;
     publisher.run("UPDATE e SET id = id + 100").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_unique_value_handed_over_between_transactions() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE h (id int PRIMARY KEY, u int UNIQUE)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE h (id int PRIMARY KEY, u int UNIQUE)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO h VALUES (0, 1)").await;
@@ -115,15 +101,12 @@ async fn a_unique_value_handed_over_between_transactions() {
     for statement in script.split_terminator(';') {
         publisher.run(statement).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn messages_pass_without_harm() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher
@@ -138,15 +121,12 @@ async fn messages_pass_without_harm() {
     publisher
         .run("SELECT pg_logical_emit_message(true, 'p', 'alone')")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_quiet_publication_does_not_hold_the_publishers_wal() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher
         .run("DROP PUBLICATION everything; CREATE PUBLICATION everything FOR TABLE t")

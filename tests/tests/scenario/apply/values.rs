@@ -191,12 +191,9 @@ async fn values_of_every_type_arrive_as_they_left() {
     let mut pipeline = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher.run(&insert).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     publisher.run(&change).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -251,15 +248,12 @@ async fn rows_without_a_key_are_found_by_their_values() {
     let publisher = bed.publisher().await;
     publisher.run(&insert).await;
     publisher.run(&delete).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_value_that_was_left_out_stops_the_producer_and_nothing_behind_it_is_confirmed() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id int PRIMARY KEY, big text);
          ALTER TABLE t ALTER big SET STORAGE EXTERNAL",
     )

@@ -31,16 +31,14 @@ async fn check(bed: Bed) {
     session
         .run("BEGIN; CREATE TEMP TABLE none (id int); INSERT INTO none VALUES (1); COMMIT")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     pipeline.restart_producer().await;
     pipeline.restart_consumer().await;
     session.run("INSERT INTO big VALUES (5000, 'after')").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     // What is not committed is not waited for, though nobody else has the publisher's WAL flushed.
     session.run("BEGIN; DELETE FROM big").await;
-    pipeline.run(&["wait", "--timeout", "60"]).await.expect(0);
+    pipeline.succeed(&["wait", "--timeout", "60"]).await;
     pipeline.terminate().await;
 }
 
@@ -76,10 +74,9 @@ async fn version_19_replicates_with_wal_level_replica() {
     let mut pipeline = bed.pipeline().await;
     bank::open(&bed.publisher().await).await;
     bank::load(&bed.publisher_url, 19, 2, 50).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.catch_up_equal(&bed).await;
+    pipeline.succeed(&["check"]).await;
     pipeline.terminate().await;
     bed.publisher().await.until_free(&bed.name).await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.succeed(&["teardown"]).await;
 }

@@ -3,7 +3,6 @@
 mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::clients::Client;
-    use walbraid_tests::log::event;
     use walbraid_tests::stack::Server;
 
     use crate::backups::bed_for;
@@ -22,7 +21,7 @@ mod long {
 
     async fn insert(bed: &Bed, id: u32) {
         let insert = format!("INSERT INTO t VALUES ({id})");
-        bed.publisher().await.run(&insert).await;
+        bed.run_on_publisher(&insert).await;
     }
 
     #[tokio::test]
@@ -31,12 +30,11 @@ mod long {
         let bed = bed_for(&programs).await.bare();
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.set_up(&bed.config()).await;
-        bed.subscriber().await.run(RELEASED_ANCHOR).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        bed.run_on_subscriber(RELEASED_ANCHOR).await;
+        pipeline.start();
         insert(&bed, 1).await;
         pipeline.catch_up().await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         let writers = bed.subscriber().await.rows(WRITERS).await;
         insert(&bed, 2).await;
         bed.stack.upgrade(Server::Subscriber, programs.major).await;
@@ -46,7 +44,7 @@ mod long {
             .run("VACUUM (FULL, FREEZE) walbraid.version")
             .await;
         let by_time = ["consume", "--set", "conflicts.policy=last_update_wins"];
-        let refused = pipeline.run(&by_time).await.expect(37).stderr;
+        let refused = pipeline.exit_with(37, &by_time).await.stderr;
         assert_has(&refused, &["cannot detect conflicts"]);
         assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "1");
 
@@ -54,17 +52,16 @@ mod long {
         for (id, statement) in [(3, "SELECT"), (4, REWRITE)] {
             subscriber.run(statement).await;
             insert(&bed, id).await;
-            pipeline.start_consumer();
-            pipeline.consumer().wait_for_log(event("lane_taken")).await;
+            pipeline.spawn_consumer().await_event("lane_taken").await;
             pipeline.catch_up().await;
-            pipeline.consumer.take().unwrap().terminate().await;
+            pipeline.terminate_consumer().await;
         }
         bed.assert_equal().await;
         assert_eq!(subscriber.rows(WRITERS).await, writers);
 
         // A restore into a new cluster, in which the database and the table get their former OIDs.
         subscriber.run(&format!("{REWRITE}; {OTHER_CLUSTER}")).await;
-        let refused = pipeline.run(&["consume"]).await.expect(37).stderr;
+        let refused = pipeline.exit_with(37, &["consume"]).await.stderr;
         assert_has(&refused, &["anchor", "resync --all"]);
         pipeline.terminate().await;
     }

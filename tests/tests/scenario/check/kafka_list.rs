@@ -6,15 +6,15 @@ mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::process::{Process, run};
     use walbraid_tests::secured::SecuredKafka;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     /// A broker applies new topics and ACLs a moment after it has accepted them.
     async fn await_report(file: &Path, command: &[&str], is_wanted: impl Fn(&str) -> bool) {
-        until("the report is as expected", PATIENCE, async || {
+        eventually("the report is as expected", async || {
             let outcome = run(file, command).await;
             let report = format!("{}{}", outcome.stdout, outcome.stderr);
             eprintln!("{report}");
-            is_wanted(&report).then_some(())
+            is_wanted(&report)
         })
         .await;
     }
@@ -64,9 +64,8 @@ mod long {
 
         run(&alice, &["setup"]).await.expect(0);
         let process = Process::start(&alice, &["run"]);
-        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+        pipeline.catch_up_equal(&bed).await;
 
         let rehearsal = ["cutover", "--check", "--reverse"];
         let gap = format!("\"{main}_reverse\" does not exist");

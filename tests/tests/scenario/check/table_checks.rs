@@ -6,8 +6,8 @@ use walbraid_tests::session::Session;
 
 /// The warnings and errors about single tables and sequences.
 pub(crate) async fn problems(pipeline: &Pipeline, exit_code: i32) -> Vec<Value> {
-    let output = pipeline.run(&["check", "--json"]).await.expect(exit_code);
-    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    let outcome = pipeline.exit_with(exit_code, &["check", "--json"]).await;
+    let report = outcome.json();
     let mut findings = report["findings"].as_array().unwrap().clone();
     findings.retain(|finding| {
         let subject = finding["subject"].as_str().unwrap();
@@ -39,8 +39,7 @@ async fn run_fixes(subscriber: &Session, findings: &[Value]) {
 
 #[tokio::test]
 async fn domain_defaults_and_triggers_fill_unpublished_columns() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE a (id serial PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
          CREATE TABLE no_columns (); ALTER TABLE no_columns REPLICA IDENTITY FULL",
     )
@@ -59,9 +58,8 @@ async fn domain_defaults_and_triggers_fill_unpublished_columns() {
     let mut pipeline = bed.pipeline().await;
     assert_messages(&problems(&pipeline, 0).await, &[]);
     let rows = "INSERT INTO a DEFAULT VALUES; INSERT INTO b VALUES (1)";
-    bed.publisher().await.run(rows).await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    bed.run_on_publisher(rows).await;
+    pipeline.catch_up_equal(&bed).await;
     let lagging = problems(&pipeline, 0).await;
     assert_messages(&lagging, &["public.a_id_seq of public.a.id"]);
     run_fixes(&subscriber, &lagging).await;
@@ -124,14 +122,13 @@ async fn each_mismatch_is_reported_and_the_suggested_sql_fixes_it() {
     );
     // The view has the name of a missing table.
     subscriber.run("DROP VIEW b").await;
-    pipeline.run(&["schema", "apply", "--yes"]).await.expect(7);
+    pipeline.exit_with(7, &["schema", "apply", "--yes"]).await;
     assert_messages(&problems(&pipeline, 0).await, &whole);
 }
 
 #[tokio::test]
 async fn missing_privileges_are_reported_once_and_the_suggested_sql_grants_them() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE SCHEMA \"a.b\"; CREATE TABLE \"a.b\".t (id int PRIMARY KEY);
          CREATE TABLE owned (id int PRIMARY KEY);
          CREATE TABLE root (id int PRIMARY KEY REFERENCES owned) PARTITION BY LIST (id);

@@ -5,12 +5,11 @@ mod long {
 
     use walbraid_tests::clients::Client;
     use walbraid_tests::cluster::{CloneMethod, ClusterBed};
-    use walbraid_tests::log::event;
     use walbraid_tests::process::{Outcome, Process, run};
     use walbraid_tests::session::{Session, with_database};
+    use walbraid_tests::text::AssertText;
 
     use crate::ddl::commands::assert_has;
-    use crate::table_sync::until_true;
 
     const LEFTOVERS: &str = "SELECT concat_ws(' ',
         (SELECT string_agg(nspname, ' ') FROM pg_namespace WHERE nspname LIKE 'walbraid\\_%'
@@ -40,7 +39,7 @@ mod long {
                  a text COLLATE \"de-x-icu\" PRIMARY KEY CHECK (a > 'a'),
                  b text COLLATE \"sv-x-icu\" CHECK (b <> ''))"
         );
-        bed.publisher().await.run(&application).await;
+        bed.run_on_publisher(&application).await;
         let line = format!(
             "init --goal replica --clone --owner app --schema public --stream {name} \
              --publisher {} --subscriber {} --kafka {} --registry {}",
@@ -64,7 +63,7 @@ mod long {
         run_psql(url, &script).await.expect(0);
         let is_plain = "SELECT NOT rolreplication AND NOT pg_has_role(oid, 'pg_read_all_data', \
                         'USAGE') FROM pg_roles WHERE rolname = current_database()";
-        assert!(clone.holds(is_plain).await);
+        clone.assert_true(is_plain).await;
     }
 
     #[tokio::test]
@@ -117,11 +116,9 @@ mod long {
         ];
         assert_has(&refusal.stderr, &collation);
         assert!(!refusal.stderr.contains("sv-x-icu"), "{}", refusal.stderr);
-        assert!(
-            clone
-                .holds("SELECT to_regnamespace('walbraid') IS NULL")
-                .await
-        );
+        clone
+            .assert_true("SELECT to_regnamespace('walbraid') IS NULL")
+            .await;
         let repair = directory.path().join("repair.sql");
         std::fs::write(&repair, refusal.stdout).unwrap();
         let mistake = run_psql(&bed.publisher_url, &repair).await.expect(3);
@@ -134,7 +131,7 @@ mod long {
         assert_eq!(clone.value(LEFTOVERS).await, "");
 
         let mut consumer = Process::start(&file, &["consume"]);
-        consumer.expect_in_log(event("table_out_of_sync"));
+        consumer.expect_event("table_out_of_sync");
         let stale = "[--accept stale:side.notes]";
         let marked = ["[--accept mark:public.t]", "walbraid verify", stale];
         for command in ["cutover", "promote"] {
@@ -150,10 +147,8 @@ mod long {
         run(&file, &["verify"]).await.expect(0);
         assert_eq!(clone.value("SELECT sum(id) FROM t").await, "3");
         let refusal = run(&file, &["cutover", "--check"]).await.expect(8).stdout;
-        assert!(
-            refusal.contains(stale) && !refusal.contains("mark:"),
-            "{refusal}"
-        );
+        refusal.assert_has(&[stale]);
+        refusal.assert_lacks(&["mark:"]);
         consumer.terminate().await;
         producer.terminate().await;
         tear_down_and_undo(&file, url, &clone).await;
@@ -168,7 +163,7 @@ mod long {
         initialize(&rig, &file).await;
         let indexed = "SET ROLE app; CREATE TABLE u (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE);
             ALTER TABLE u REPLICA IDENTITY USING INDEX u_b_key";
-        bed.publisher().await.run(indexed).await;
+        bed.run_on_publisher(indexed).await;
         let events = directory.path().join("events.toml");
         let url = rig.server("publisher").url_as("exporter");
         let line = format!("init --goal export --whole-rows --stream events --publisher {url}");
@@ -179,7 +174,7 @@ mod long {
         run_psql(&bed.publisher_url, &export_script).await.expect(0);
         run(&file, &["setup", "--for-clone"]).await.expect(0);
         let producer = Process::start(&file, &["produce"]);
-        bed.publisher().await.run("INSERT INTO t VALUES (2)").await;
+        bed.run_on_publisher("INSERT INTO t VALUES (2)").await;
         let server = rig.make_clone(CloneMethod::PromotedStandby).await;
         let script = file.with_extension("subscriber.sql");
         run_psql(&bed.subscriber_url, &script).await.expect(0);
@@ -235,7 +230,7 @@ mod long {
         producer.terminate().await;
         let is_idle = "SELECT NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)
             AND 'walbraid produce' <> ALL (SELECT application_name FROM pg_stat_activity)";
-        until_true(&publisher, is_idle).await;
+        publisher.await_true(is_idle).await;
         let refusal = run_psql(&bed.publisher_url, &script).await.expect(3);
         assert_has(&refusal.stderr, &["this server is the publisher"]);
     }

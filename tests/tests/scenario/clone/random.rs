@@ -14,9 +14,8 @@ mod long {
     use walbraid_tests::cluster::{CloneMethod, ClusterBed};
     use walbraid_tests::log::event;
     use walbraid_tests::process::Outcome;
-    use walbraid_tests::session::Session;
     use walbraid_tests::soak;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::moment;
 
     use crate::ddl::{replicating, with_lanes};
     use crate::schema_diff::random::choose;
@@ -136,13 +135,6 @@ mod long {
         assert!(successes > 0, "none of {templates:?} succeeded");
     }
 
-    async fn await_condition(session: &Session, query: &str) {
-        until(query, PATIENCE, async || {
-            session.holds(query).await.then_some(())
-        })
-        .await;
-    }
-
     /// Clones while a transaction is open, and two migrations wait for it between their own
     /// transactions. A random moment would seldom find an invalid index or a pending detach.
     async fn clone_amid_migrations(cluster: &ClusterBed, method: CloneMethod) {
@@ -155,9 +147,9 @@ mod long {
         let are_unfinished = "SELECT to_regclass('held_v') IS NOT NULL AND inhdetachpending
                               FROM pg_inherits WHERE inhrelid = 'held_old'::regclass";
         let cloning = async {
-            await_condition(&observer, are_unfinished).await;
+            observer.await_true(are_unfinished).await;
             let clone = cluster.make_clone(method).await.session().await;
-            assert!(clone.holds(are_unfinished).await);
+            clone.assert_true(are_unfinished).await;
             holder.run("COMMIT").await;
         };
         tokio::join!(
@@ -206,9 +198,12 @@ mod long {
             assert!(list_marks(bed).await.contains("keyless"));
         }
         if round.disturbance == Disturbance::CrashWhileApplying {
-            pipeline.start_consumer();
-            pipeline.consumer().expect_in_log("");
-            await_condition(&clone.session().await, "SELECT count(*) = 2 FROM held").await;
+            pipeline.spawn_consumer().expect_in_log("");
+            clone
+                .session()
+                .await
+                .await_true("SELECT count(*) = 2 FROM held")
+                .await;
             clone.crash().await;
         }
         true
@@ -266,7 +261,7 @@ mod long {
             .zip(&found)
             .find(|(one, other)| one != other);
         assert_eq!((difference, expected.len()), (None, found.len()));
-        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.succeed(&["schema", "diff"]).await;
         pipeline.terminate().await;
         "both sides are equal"
     }
@@ -279,7 +274,7 @@ mod long {
         let untouched = publisher.rows(UNTOUCHED).await;
         let order = choose("{total|dependency}", &mut random);
         let mut pipeline = bed.not_set_up(&with_lanes(replicating(bed), &order));
-        pipeline.run(&["setup", "--for-clone"]).await.expect(0);
+        pipeline.succeed(&["setup", "--for-clone"]).await;
         pipeline.start_producer();
         let (seeds, is_done) = (random.random::<[u64; 3]>(), AtomicBool::new(false));
         let starting = async {

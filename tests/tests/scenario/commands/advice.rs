@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::run;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::workspace::walbraid;
 
 use crate::ddl::commands::assert_has;
@@ -38,17 +39,13 @@ async fn teardown_at_terminal(config: &Path, flags: &[&str], answer: &str) -> (i
 
 #[tokio::test]
 async fn teardown_asks_only_while_transactions_are_unapplied() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     let config = pipeline.config.clone();
     let declined = async |place: String, answer| {
         let (code, screen) = teardown_at_terminal(&config, &[], answer).await;
         assert_eq!(code, 2, "{screen}");
-        assert!(
-            screen.contains(&format!("{place} holds unapplied")),
-            "{screen}"
-        );
+        screen.assert_has(&[&format!("{place} holds unapplied")]);
     };
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
@@ -61,10 +58,8 @@ async fn teardown_asks_only_while_transactions_are_unapplied() {
     publisher.until_free(&bed.name).await;
     declined(format!("topic \"{}\"", bed.topic.name), "n\n").await;
 
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.start();
+    pipeline.finish().await;
     publisher.until_free(&bed.name).await;
     bed.assert_equal().await;
     let (code, screen) = teardown_at_terminal(&config, &[], "n\n").await;
@@ -74,11 +69,10 @@ async fn teardown_asks_only_while_transactions_are_unapplied() {
 #[tokio::test]
 async fn teardown_discards_a_backlog_only_when_confirmed() {
     for (flags, answer) in [(&[][..], "y\n"), (&["--yes"], "n\n")] {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
         let pipeline = bed.set_up(&bed.config()).await;
-        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-        let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
+        bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+        let refusal = pipeline.exit_with(2, &["teardown"]).await.stderr;
         assert_has(&refusal, &["holds unapplied", "--yes", "walbraid wait"]);
         assert!(bed.topic.exists().await);
         let (code, screen) = teardown_at_terminal(&pipeline.config, flags, answer).await;
@@ -89,10 +83,9 @@ async fn teardown_discards_a_backlog_only_when_confirmed() {
 
 #[tokio::test]
 async fn a_way_back_needs_no_confirmation_while_its_publisher_has_the_clients() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.set_up(&bed.config()).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     subscriber
         .run("UPDATE walbraid.streams SET is_reversal = true")
         .await;
@@ -101,10 +94,7 @@ async fn a_way_back_needs_no_confirmation_while_its_publisher_has_the_clients() 
     crate::promote::await_topic(&bed).await;
     pipeline.terminate().await;
     publisher.until_free(&bed.name).await;
-    pipeline
-        .run(&["teardown", "--without-slot"])
-        .await
-        .expect(2);
+    pipeline.exit_with(2, &["teardown", "--without-slot"]).await;
 
     let change_mark = |action: &str| {
         format!(
@@ -113,9 +103,9 @@ async fn a_way_back_needs_no_confirmation_while_its_publisher_has_the_clients() 
         )
     };
     publisher.run(&change_mark("create")).await;
-    pipeline.run(&["teardown"]).await.expect(2);
+    pipeline.exit_with(2, &["teardown"]).await;
     publisher.run(&change_mark("drop")).await;
-    let warning = pipeline.run(&["teardown"]).await.expect(0).stderr;
+    let warning = pipeline.succeed(&["teardown"]).await.stderr;
     assert_has(&warning, &["holds unapplied"]);
 }
 

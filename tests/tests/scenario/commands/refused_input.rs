@@ -2,19 +2,20 @@
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::run;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::topic::Topic;
 
 #[tokio::test]
 async fn control_characters_in_a_name_reach_no_output() {
     let bed = Bed::new().await.bare();
     let create = "CREATE TABLE \"a\x1b[2J\u{9b}\r\nforged\" (id int)";
-    bed.publisher().await.run(create).await;
+    bed.run_on_publisher(create).await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     pipeline.start_producer();
     let insert = create
         .replace("CREATE TABLE", "INSERT INTO")
         .replace("(id int)", "VALUES (1)");
-    bed.publisher().await.run(&insert).await;
+    bed.run_on_publisher(&insert).await;
     for arguments in [
         &["check"][..],
         &["check", "--json"],
@@ -44,21 +45,13 @@ async fn an_endless_configuration_file_is_refused() {
 
 #[tokio::test]
 async fn a_compacted_side_topic_is_refused_and_a_broker_gives_its_reason() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     config.set("kafka", "replication_factor", 9);
     let outcome = bed.not_set_up(&config).run(&["setup"]).await;
-    assert!(
-        outcome.stderr.contains("Kafka reported: "),
-        "{}",
-        outcome.stderr
-    );
-    assert!(
-        outcome.stderr.contains("only 1 broker"),
-        "{}",
-        outcome.stderr
-    );
+    outcome
+        .stderr
+        .assert_has(&["Kafka reported: ", "only 1 broker"]);
 
     let pipeline = bed.set_up(&bed.config()).await;
     let control = Topic {

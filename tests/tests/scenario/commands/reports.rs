@@ -4,9 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
 use walbraid_tests::process::run;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
 
 const PREFIX: &str = "customer_subscription_invoice_adjustments";
 
@@ -18,29 +17,25 @@ fn create_tables(count: usize) -> String {
 #[tokio::test]
 async fn check_counts_missing_tables_before_setup_and_calls_them_errors_afterwards() {
     let bed = Bed::new().await.bare();
-    bed.publisher().await.run(&create_tables(137)).await;
+    bed.run_on_publisher(&create_tables(137)).await;
     let pipeline = bed.not_set_up(&bed.config());
-    let report = pipeline.run(&["check"]).await.expect(26).stdout;
+    let report = pipeline.exit_with(26, &["check"]).await.stdout;
     let head = "not set up: 137 tables to create; otherwise 0 errors, 0 warnings\n\
                 missing  subscriber: 137 tables; run `walbraid setup --create-schema`\n";
     assert!(report.starts_with(head), "{report}");
     assert!(!report.contains(PREFIX), "{report}");
-    let report = pipeline
-        .run(&["check", "--verbose"])
-        .await
-        .expect(26)
-        .stdout;
+    let report = pipeline.exit_with(26, &["check", "--verbose"]).await.stdout;
     assert_eq!(report.matches(PREFIX).count(), 137, "{report}");
-    let report = pipeline.run(&["check", "--json"]).await.expect(26).stdout;
+    let report = pipeline.exit_with(26, &["check", "--json"]).await.stdout;
     assert_eq!(report.parse::<Value>().unwrap()["errors"], 137);
 
     let subscriber = bed.subscriber().await;
     subscriber.run(&create_tables(137)).await;
-    pipeline.run(&["setup"]).await.expect(0);
-    let report = pipeline.run(&["check"]).await.expect(0).stdout;
+    pipeline.succeed(&["setup"]).await;
+    let report = pipeline.succeed(&["check"]).await.stdout;
     assert!(report.starts_with("passed: 0 errors, "), "{report}");
     subscriber.run(&format!("DROP TABLE {PREFIX}_5")).await;
-    let report = pipeline.run(&["check"]).await.expect(26).stdout;
+    let report = pipeline.exit_with(26, &["check"]).await.stdout;
     let lines = Vec::from_iter(report.lines());
     assert!(lines[0].starts_with("failed: 1 error, "), "{report}");
     assert!(lines[1].starts_with("error "), "{report}");
@@ -48,15 +43,14 @@ async fn check_counts_missing_tables_before_setup_and_calls_them_errors_afterwar
     // Findings that are printed as one entry count once.
     let more = format!("DROP TABLE {PREFIX}_6, {PREFIX}_7, {PREFIX}_8");
     subscriber.run(&more).await;
-    let report = pipeline.run(&["check"]).await.expect(26).stdout;
+    let report = pipeline.exit_with(26, &["check"]).await.stdout;
     assert!(report.starts_with("failed: 1 error, "), "{report}");
     assert!(report.contains("tables do not exist (4): "), "{report}");
 }
 
 #[tokio::test]
 async fn verify_lists_what_differs_and_counts_the_rest() {
-    let bed = Bed::new().await.bare();
-    bed.both(&create_tables(20)).await;
+    let bed = Bed::bare_with(&create_tables(20)).await;
     bed.both(&format!("INSERT INTO {PREFIX}_1 VALUES (1), (2)"))
         .await;
     let pipeline = bed.set_up(&bed.config()).await;
@@ -98,17 +92,12 @@ async fn verify_lists_what_differs_and_counts_the_rest() {
 
 #[tokio::test]
 async fn a_timeout_of_wait_names_the_marked_table() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut config = bed.config();
     let mut pipeline = bed
         .pipeline_with(config.text("snapshot", "mode", "initial"))
         .await;
-    let said = pipeline
-        .run(&["wait", "--timeout", "100"])
-        .await
-        .expect(0)
-        .stdout;
+    let said = pipeline.succeed(&["wait", "--timeout", "100"]).await.stdout;
     pipeline.terminate().await;
     bed.both("CREATE TABLE late (id int PRIMARY KEY)").await;
     let mark = format!(
@@ -116,18 +105,15 @@ async fn a_timeout_of_wait_names_the_marked_table() {
          VALUES ('{}', 'public', 'late', 'added', '', 'it joined the publication')",
         bed.name
     );
-    bed.subscriber().await.run(&mark).await;
+    bed.run_on_subscriber(&mark).await;
     // The lanes are past this position, so only the copy is missing.
     let message = pipeline
-        .run(&["wait", "--lsn", "0/1", "--timeout", "2"])
-        .await
-        .stops(3);
-    for part in [
+        .fail(3, &["wait", "--lsn", "0/1", "--timeout", "2"])
+        .await;
+    message.assert_has(&[
         "has not finished the copy of table public.late",
         "Table public.late is marked out of sync and waits for a copy: it joined the publication.",
-    ] {
-        assert!(message.contains(part), "{part}: {message}");
-    }
+    ]);
     let (first, last) = said.split_once('\n').unwrap();
     let lsn = first.strip_prefix("flushed ").unwrap();
     let start = format!("The subscriber has caught up to LSN {lsn}");
@@ -136,10 +122,9 @@ async fn a_timeout_of_wait_names_the_marked_table() {
 
 #[tokio::test]
 async fn wait_waits_for_index_builds_and_says_that_one_failed() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let rows = "INSERT INTO t VALUES (1, 0), (2, 0)";
-    bed.publisher().await.run(rows).await;
+    bed.run_on_publisher(rows).await;
     let mut config = bed.config();
     let mut pipeline = bed.set_up(config.text("snapshot", "mode", "initial")).await;
     let subscriber = bed.subscriber().await;
@@ -153,30 +138,16 @@ async fn wait_waits_for_index_builds_and_says_that_one_failed() {
     subscriber.run(&defer).await;
     let blocker = bed.subscriber().await;
     blocker.run("BEGIN; LOCK busy").await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("deferred_ddl_failed"));
-    until("the table is copied", PATIENCE, async || {
-        let is_ready = "SELECT bool_and(state = 'ready') FROM walbraid.table_sync";
-        subscriber.holds(is_ready).await.then_some(())
-    })
-    .await;
+    pipeline.start();
+    pipeline.consumer().expect_event("deferred_ddl_failed");
+    let is_ready = "SELECT bool_and(state = 'ready') FROM walbraid.table_sync";
+    subscriber.await_true(is_ready).await;
     let message = pipeline
-        .run(&["wait", "--lsn", "0/1", "--timeout", "1"])
-        .await
-        .stops(3);
-    assert!(
-        message.contains("has not finished its index builds"),
-        "{message}"
-    );
+        .fail(3, &["wait", "--lsn", "0/1", "--timeout", "1"])
+        .await;
+    message.assert_has(&["has not finished its index builds"]);
     drop(blocker);
-    let said = pipeline
-        .run(&["wait", "--timeout", "100"])
-        .await
-        .expect(0)
-        .stdout;
+    let said = pipeline.succeed(&["wait", "--timeout", "100"]).await.stdout;
     assert!(
         said.ends_with(", but 1 index or constraint statement failed.\n"),
         "{said}"
@@ -189,13 +160,11 @@ async fn the_help_and_the_man_pages_have_groups_and_examples() {
     let absent = Path::new("absent.toml");
     let help = async |arguments: &[&str]| run(absent, arguments).await.expect(0).stdout;
     let overview = help(&["--help"]).await;
-    for part in [
+    overview.assert_has(&[
         "\nSet up a stream:\n  init ",
         "$ walbraid cutover --check",
         "--config <FILE>",
-    ] {
-        assert!(overview.contains(part), "{part}: {overview}");
-    }
+    ]);
     let diff = help(&["schema", "diff", "--help"]).await;
     assert!(diff.contains("$ walbraid schema diff --sql"), "{diff}");
     assert!(!diff.contains("schema apply"), "{diff}");

@@ -7,6 +7,7 @@ use tokio::net::TcpListener;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Process, run};
 use walbraid_tests::session::with_port;
+use walbraid_tests::text::AssertText;
 
 fn without(bed: &Bed, side: &str) -> PathBuf {
     bed.write(
@@ -16,22 +17,17 @@ fn without(bed: &Bed, side: &str) -> PathBuf {
 }
 
 async fn status(config: &Path, code: i32) -> Value {
-    let outcome = run(config, &["status", "--json"]).await.expect(code);
-    serde_json::from_str(&outcome.stdout).unwrap()
+    run(config, &["status", "--json"]).await.expect(code).json()
 }
 
 #[tokio::test]
 async fn each_host_needs_only_its_own_database() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let (source, target) = (without(&bed, "subscriber"), without(&bed, "publisher"));
     let check_both = async || {
         for (config, side) in [(&source, "subscriber"), (&target, "publisher")] {
             let report = run(config, &["check"]).await.expect(0).stdout;
-            assert!(
-                report.contains(&format!("warning  {side}: connection: not checked")),
-                "{report}"
-            );
+            report.assert_has(&[&format!("warning  {side}: connection: not checked")]);
             assert!(!report.contains(&format!("ok       {side}")), "{report}");
         }
     };
@@ -39,7 +35,7 @@ async fn each_host_needs_only_its_own_database() {
     bed.set_up(&bed.config()).await;
     let producer = Process::start(&source, &["produce"]);
     let consumer = Process::start(&target, &["consume"]);
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
 
     let before = status(&source, 0).await;
     let lsn = before["lanes"][0]["publisher_lsn"].as_str().unwrap();
@@ -65,10 +61,7 @@ async fn each_host_needs_only_its_own_database() {
         (&target, "teardown", "publisher.url"),
     ] {
         let message = run(config, &[command]).await.stops(2);
-        assert!(
-            message.contains(&format!("\"{key}\" is missing")),
-            "{message}"
-        );
+        message.assert_has(&[&format!("\"{key}\" is missing")]);
     }
     producer.terminate().await;
     consumer.terminate().await;
@@ -80,8 +73,7 @@ async fn each_host_needs_only_its_own_database() {
 
 #[tokio::test]
 async fn status_shows_the_other_servers_if_one_never_responds() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     bed.set_up(&bed.config()).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let check = async |side: &str, url: &str, known: &str, unknown: &str| {

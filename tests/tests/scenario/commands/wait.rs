@@ -2,14 +2,13 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
-    use walbraid_tests::log::event;
 
     #[tokio::test]
     async fn a_table_that_is_created_filled_and_published_at_once_is_awaited() {
         const LATE: &str = "CREATE TABLE late (id int PRIMARY KEY)";
         for mode in ["off", "replicate"] {
             let bed = Bed::new().await.bare();
-            let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+            let (publisher, subscriber) = bed.sessions().await;
             bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
             let publish = format!(
                 "DROP PUBLICATION {PUBLICATION}; CREATE PUBLICATION {PUBLICATION} FOR TABLE t"
@@ -19,9 +18,7 @@ mod long {
             config.text("snapshot", "mode", "initial");
             config.text("ddl", "mode", mode);
             let mut pipeline = bed.pipeline_with(&config).await;
-            pipeline
-                .consumer()
-                .expect_in_log(event("table_out_of_sync"));
+            pipeline.consumer().expect_event("table_out_of_sync");
             if mode == "off" {
                 subscriber.run(LATE).await;
             }
@@ -31,13 +28,13 @@ mod long {
                  ALTER PUBLICATION {PUBLICATION} ADD TABLE late; COMMIT"
             );
             publisher.run(&add).await;
-            pipeline.run(&["wait", "--timeout", "100"]).await.expect(0);
+            pipeline.succeed(&["wait", "--timeout", "100"]).await;
             let count = subscriber.value("SELECT count(*) FROM late").await;
             assert_eq!(count, "1000", "{mode}");
             pipeline.terminate().await;
             if mode == "off" {
                 publisher.run("INSERT INTO t VALUES (1)").await;
-                let late = pipeline.run(&["wait", "--timeout", "5"]).await.expect(3);
+                let late = pipeline.exit_with(3, &["wait", "--timeout", "5"]).await;
                 let error = late.stderr;
                 assert!(error.contains("No consumer is running."), "{error}");
             }

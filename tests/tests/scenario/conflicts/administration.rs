@@ -11,7 +11,6 @@ mod long {
     use rand::seq::{IndexedRandom, SliceRandom};
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::config::Config;
-    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
@@ -19,7 +18,7 @@ mod long {
 
     use crate::conflicts::joining::JoiningNode;
     use crate::conflicts::mesh::{A, B, C, Mesh};
-    use crate::conflicts::{rows, until_holds};
+    use crate::conflicts::rows;
 
     const SCHEMA: &str = "CREATE TABLE t (id int PRIMARY KEY, v int);
         CREATE TABLE parted (id int PRIMARY KEY, v int) PARTITION BY RANGE (id);
@@ -119,7 +118,7 @@ mod long {
                 self.mesh
                     .start(from, to)
                     .consumer()
-                    .expect_in_log(event("table_out_of_sync"));
+                    .expect_event("table_out_of_sync");
             }
         }
 
@@ -140,7 +139,7 @@ mod long {
             }
             for node in 0..self.mesh.urls.len() {
                 let exists = format!("SELECT to_regclass('{name}') IS NOT NULL");
-                until_holds(&self.mesh.node(node).await, &exists).await;
+                self.mesh.node(node).await.await_true(&exists).await;
             }
             self.workload.tables.borrow_mut().push(target);
             self.schema = format!("{}; {statement}", self.schema);
@@ -192,13 +191,7 @@ mod long {
         }
 
         async fn kill(&mut self, from: usize, to: usize) {
-            self.mesh
-                .stream(from, to)
-                .consumer
-                .take()
-                .unwrap()
-                .kill()
-                .await;
+            self.mesh.stream(from, to).kill_consumer().await;
             self.start_consumers();
             self.mesh.stream(to, from).restart_producer().await;
         }

@@ -4,16 +4,14 @@ mod long {
     use std::time::Duration;
 
     use walbraid_tests::config::Config;
-    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::{PATIENCE, moment};
 
     use crate::conflicts::joining::JoiningNode;
     use crate::conflicts::mesh::{A, B, C, Mesh};
-    use crate::conflicts::until_holds;
 
     const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int)";
     const ROWS: &str = "INSERT INTO t SELECT generate_series(1, 6), 0";
@@ -43,16 +41,11 @@ mod long {
     fn start_marking(mesh: &mut Mesh, from: usize, to: usize) {
         mesh.start(from, to)
             .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+            .expect_event("table_out_of_sync");
     }
 
     async fn stop_consumer(mesh: &mut Mesh, from: usize, to: usize) {
-        mesh.stream(from, to)
-            .consumer
-            .take()
-            .unwrap()
-            .terminate()
-            .await;
+        mesh.stream(from, to).terminate_consumer().await;
     }
 
     async fn resync(mesh: &mut Mesh, from: usize, to: usize, table: &str) {
@@ -102,7 +95,7 @@ mod long {
         .await;
         let latch = hold_copy(&mesh, B, "t").await;
         resync(&mut mesh, A, B, "t").await;
-        until_holds(&b, IS_STAGED).await;
+        b.await_true(IS_STAGED).await;
         a.run("UPDATE t SET v = 1 WHERE id = 3").await;
         b.run(
             "UPDATE t SET v = 2 WHERE id IN (1, 4); DELETE FROM t WHERE id IN (2, 3);
@@ -113,7 +106,7 @@ mod long {
         // A confirms the deletes, and B must keep their tombstones anyway.
         let is_confirmed = "SELECT (SELECT lsn FROM walbraid.confirmed('')) > max(lsn) IS TRUE
                             FROM walbraid.tombstones";
-        until_holds(&b, is_confirmed).await;
+        b.await_true(is_confirmed).await;
         b.run("SELECT walbraid.prune_tombstones(100)").await;
         drop(latch);
         mesh.drain().await;
@@ -140,9 +133,10 @@ mod long {
         )
         .await;
         start_marking(&mut mesh, A, B);
-        until_holds(&b, "SELECT state = 'catching_up' FROM walbraid.table_sync").await;
+        b.await_true("SELECT state = 'catching_up' FROM walbraid.table_sync")
+            .await;
         a.run("INSERT INTO t VALUES (7, 1)").await;
-        until_holds(&b, "SELECT EXISTS (TABLE walbraid.parked)").await;
+        b.await_true("SELECT EXISTS (TABLE walbraid.parked)").await;
         b.run(
             "ALTER TABLE t DISABLE TRIGGER ALL; INSERT INTO t VALUES (7, 2);
              DELETE FROM t WHERE id = 7; ALTER TABLE t ENABLE TRIGGER ALL",
@@ -163,7 +157,7 @@ mod long {
             .await;
         start_marking(&mut mesh, A, B);
         resync(&mut mesh, A, B, "t").await;
-        until_holds(&b, "SELECT parked FROM walbraid.table_sync").await;
+        b.await_true("SELECT parked FROM walbraid.table_sync").await;
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "(1,1) (2,0)");
         assert_eq!(marks(&b).await, "");
@@ -174,10 +168,7 @@ mod long {
         mesh.stream(A, B).catch_up().await;
         assert_eq!(marks(&b).await, "t overwritten");
         // The rows are equal now, but will differ when the delete has arrived.
-        mesh.stream(A, B)
-            .run(&["verify", "--timeout=12"])
-            .await
-            .expect(0);
+        mesh.stream(A, B).succeed(&["verify", "--timeout=12"]).await;
         assert_eq!(marks(&b).await, "t overwritten");
         mesh.start(B, A);
         resync(&mut mesh, A, B, "t").await;
@@ -201,7 +192,7 @@ mod long {
         mesh.drain().await;
         let latch = hold_copy(&mesh, B, "busy").await;
         resync(&mut mesh, A, B, "busy").await;
-        until_holds(&b, IS_STAGED).await;
+        b.await_true(IS_STAGED).await;
         b.run("INSERT INTO busy VALUES (2)").await;
         drop(latch);
         mesh.drain().await;
@@ -221,11 +212,11 @@ mod long {
             hold_copy(&mesh, B, "t").await,
         ];
         start_marking(&mut mesh, A, B);
-        until_holds(&b, "SELECT parked FROM walbraid.table_sync").await;
+        b.await_true("SELECT parked FROM walbraid.table_sync").await;
         // B parks this change, so its snapshot lacks it although its stream has passed it.
         a.run("UPDATE t SET v = 1").await;
         start_marking(&mut mesh, B, A);
-        until_holds(&a, IS_STAGED).await;
+        a.await_true(IS_STAGED).await;
         drop(latches);
         mesh.drain().await;
         assert_eq!(marks(&a).await, "t overwritten");
@@ -251,7 +242,7 @@ mod long {
         mesh.start(A, B);
         let has_snapshot = "SELECT state = 'copying' FROM walbraid.table_sync
                             WHERE table_name = 't'";
-        until_holds(&b, has_snapshot).await;
+        b.await_true(has_snapshot).await;
         b.run("DELETE FROM t WHERE id = 7").await;
         drop(latch);
         mesh.drain().await;
@@ -307,10 +298,7 @@ mod long {
             mesh.start(from, to);
         }
         // The copy first waits for the lanes of all six streams.
-        until("the copy is staged", 3 * PATIENCE, async || {
-            c.holds(IS_STAGED).await.then_some(())
-        })
-        .await;
+        c.await_true_within(IS_STAGED, 3 * PATIENCE).await;
         b.run("UPDATE t SET v = 2 WHERE id IN (3, 4)").await;
         a.run("UPDATE t SET v = 1 WHERE id IN (4, 5, 6)").await;
         // These reach C only after the copy, and after A's older changes of the same rows.
@@ -324,7 +312,7 @@ mod long {
         assert_eq!(marks(&c).await, "");
         c.run("UPDATE t SET v = 3 WHERE id = 1; DELETE FROM t WHERE id = 3")
             .await;
-        mesh.stream(A, C).run(&["verify"]).await.expect(0);
+        mesh.stream(A, C).succeed(&["verify"]).await;
 
         mesh.drain().await;
         mesh.remove(C).await;
@@ -367,7 +355,7 @@ mod long {
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "(1,2) (2,1) (3,0)");
         assert_eq!(marks(&mesh.node(C).await).await, "");
-        mesh.stream(A, C).run(&["verify"]).await.expect(0);
+        mesh.stream(A, C).succeed(&["verify"]).await;
         mesh.finish().await;
     }
 
@@ -418,7 +406,7 @@ mod long {
             .stops(3);
         assert!(error.contains("did not catch up"), "{error}");
         let mut verify = Process::start(&mesh.stream(A, B).config, &["verify"]);
-        verify.wait_for_log(event("differences_rechecked")).await;
+        verify.await_event("differences_rechecked").await;
         mesh.start(late.0, late.1);
         assert_eq!(verify.end().await, 0, "{:?}", verify.log());
     }
@@ -471,10 +459,8 @@ mod long {
             let indexes = "SELECT count(*) FROM pg_indexes WHERE tablename = 't'";
             assert_eq!(node.value(indexes).await, "2");
             assert_eq!(marks(&node).await, "");
-            assert!(
-                node.holds("SELECT NOT EXISTS (TABLE walbraid.ddl_reports)")
-                    .await
-            );
+            node.assert_true("SELECT NOT EXISTS (TABLE walbraid.ddl_reports)")
+                .await;
         }
         mesh.finish().await;
     }
@@ -510,7 +496,7 @@ mod long {
         assert!(added <= 4, "the idle streams wrote {added} records");
         assert_eq!(mesh.stream(A, B).lane().await["state"], "running");
         for command in [["wait", "--timeout=20"], ["verify", "--timeout=20"]] {
-            mesh.stream(B, A).run(&command).await.expect(0);
+            mesh.stream(B, A).succeed(&command).await;
         }
         mesh.finish().await;
     }

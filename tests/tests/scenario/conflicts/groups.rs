@@ -76,7 +76,6 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::{PATIENCE, until};
@@ -84,7 +83,7 @@ mod long {
     use super::{NEW_KEYS, TRAIL, is_shared, was_grouped, write_backlogs, write_transactions};
     use crate::conflicts::joining::JoiningNode;
     use crate::conflicts::mesh::{A, B, C, Mesh};
-    use crate::conflicts::{rows, until_holds};
+    use crate::conflicts::rows;
 
     const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int)";
 
@@ -145,7 +144,7 @@ mod long {
 
         write_backlogs(&mut mesh, &mut random, 60, NEW_KEYS).await;
         let resync = ["resync", "t", "--yes"];
-        mesh.stream(A, B).run(&resync).await.expect(0);
+        mesh.stream(A, B).succeed(&resync).await;
         write_backlogs(&mut mesh, &mut random, 60, "NULL").await;
         assert_groups_converge(&mut mesh, &mut saved_commits).await;
         mesh.until_pruned(A).await;
@@ -186,7 +185,7 @@ mod long {
         let shared = bed.set_up(&config).await;
         mesh.streams.insert((C, B), shared);
         let consumer = mesh.start(C, B).consumer();
-        consumer.expect_in_log(event("table_out_of_sync"));
+        consumer.expect_event("table_out_of_sync");
         c.run("INSERT INTO trail VALUES (0, 2)").await;
         mesh.drain().await;
         let marks = "(SELECT table_name, cause FROM walbraid.out_of_sync)";
@@ -214,7 +213,7 @@ mod long {
                 "SELECT count(*) > 0 FROM pg_stat_activity WHERE {} = ANY (pg_blocking_pids(pid))",
                 group.value("SELECT pg_backend_pid()").await
             );
-            until_holds(&b, &is_awaited).await;
+            b.await_true(&is_awaited).await;
             group.run("COMMIT").await;
         };
         tokio::join!(node.set_up(&mut mesh, |_, _| true), in_flight);
@@ -236,9 +235,9 @@ mod long {
             .set("consumer", "workers", 1);
         let mut pipeline = bed.pipeline_with(&config).await;
         let fill = "INSERT INTO t SELECT generate_series(1, 40), 0";
-        bed.publisher().await.run(fill).await;
+        bed.run_on_publisher(fill).await;
         pipeline.catch_up().await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         pipeline
     }
 
@@ -254,7 +253,7 @@ mod long {
     async fn a_net_change_competes_with_its_own_time_and_a_group_waits_for_the_clock() {
         let bed = Bed::new().await.bare();
         let mut pipeline = stopped_stream(&bed).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let origin = |call: &str| format!("SELECT pg_replication_origin_{call}('{}');", bed.name);
         publisher
             .run(&(origin("create") + &origin("session_setup")))
@@ -278,9 +277,11 @@ mod long {
                        DELETE FROM t WHERE (n, id) IN ((150, 3), (151, 4))";
         write_transactions(&publisher, A, 200, &skewed(changes)).await;
         start_behind(&bed, &mut pipeline).await;
-        until_holds(&subscriber, "SELECT count(*) = 200 FROM trail").await;
+        subscriber
+            .await_true("SELECT count(*) = 200 FROM trail")
+            .await;
         let is_past = "SELECT max(pg_xact_commit_timestamp(xmin)) < clock_timestamp() FROM trail";
-        assert!(subscriber.holds(is_past).await);
+        subscriber.assert_true(is_past).await;
         let contested = "(SELECT * FROM t WHERE id NOT BETWEEN 7 AND 40)";
         let settled = "(1,-1) (2,151) (3,-1) (6,151)";
         assert_eq!(rows(&subscriber, contested).await, settled);
@@ -288,11 +289,13 @@ mod long {
         let conflicts = "SELECT count(*) FROM walbraid.conflicts";
         assert_eq!(subscriber.value(conflicts).await, "6");
 
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         let inserts = "INSERT INTO t SELECT n - 100, n WHERE n IN (150, 151)";
         write_transactions(&publisher, A, 200, &skewed(inserts)).await;
         start_behind(&bed, &mut pipeline).await;
-        until_holds(&subscriber, "SELECT count(*) = 400 FROM trail").await;
+        subscriber
+            .await_true("SELECT count(*) = 400 FROM trail")
+            .await;
         let settled = "(1,-1) (2,151) (3,-1) (51,151) (6,151)";
         assert_eq!(rows(&subscriber, contested).await, settled);
         let reset = format!(
@@ -322,7 +325,7 @@ mod long {
                  AND {} = ANY (pg_blocking_pids(pid))",
             application.value("SELECT pg_backend_pid()").await
         );
-        until_holds(&observer, &has_waited).await;
+        observer.await_true(&has_waited).await;
         application
             .run("UPDATE t SET v = -1 WHERE id = 1; COMMIT")
             .await;
@@ -331,7 +334,7 @@ mod long {
         assert_eq!(rows(&observer, first).await, "(1,-1) (2,-2)");
 
         // Without the lock, the same transactions share their commits.
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         write_transactions(&bed.publisher().await, B, 600, change).await;
         start_behind(&bed, &mut pipeline).await;
         pipeline.catch_up().await;

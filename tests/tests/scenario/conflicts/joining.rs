@@ -3,7 +3,6 @@
 use futures_util::future::join_all;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::trouble::SLOT_IN_USE;
 
 use super::mesh::{A, Mesh};
@@ -27,7 +26,7 @@ impl JoiningNode {
             .map(async |_| Bed::on(stack.between(stack, stack)).await.bare());
         let beds = join_all(beds).await;
         let sql = format!("{schema}; CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
-        beds[0].subscriber().await.run(&sql).await;
+        beds[0].run_on_subscriber(&sql).await;
         mesh.urls.push(beds[0].subscriber_url.clone());
         mesh.beds.extend(beds);
         Self { number, streams }
@@ -62,11 +61,10 @@ impl JoiningNode {
             let (bed, mut config) = self.config(mesh, pair);
             if adjust(pair, &mut config) {
                 let mut pipeline = bed.set_up(&config).await;
-                pipeline.start_producer();
                 pipeline
-                    .producer()
+                    .spawn_producer()
                     .expect(&[SLOT_IN_USE])
-                    .expect_in_log(event("no_replica_identity"));
+                    .expect_event("no_replica_identity");
                 mesh.streams.insert(pair, pipeline);
             }
         }

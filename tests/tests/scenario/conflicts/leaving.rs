@@ -2,7 +2,6 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
-    use walbraid_tests::log::event;
     use walbraid_tests::stack::Stack;
 
     use crate::conflicts::mesh::{A, B, C, Mesh};
@@ -32,9 +31,9 @@ mod long {
         b.run("INSERT INTO t VALUES (1)").await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.start(from, to).consumer();
-            consumer.expect_in_log(event("table_out_of_sync"));
+            consumer.expect_event("table_out_of_sync");
         }
-        mesh.stream(A, B).run(&["verify"]).await.expect(0);
+        mesh.stream(A, B).succeed(&["verify"]).await;
         assert_eq!(rows(&b, MARKS).await, "");
         mesh.finish().await;
     }
@@ -46,7 +45,7 @@ mod long {
         c.run("INSERT INTO t VALUES (1)").await;
         mesh.start(C, A).catch_up().await;
         let mut stream = mesh.streams.remove(&(C, A)).unwrap();
-        stream.consumer.take().unwrap().terminate().await;
+        stream.terminate_consumer().await;
         c.run("SELECT pg_logical_emit_message(true, 'note', 'unread')")
             .await;
         let end = c.value("SELECT pg_current_wal_flush_lsn()").await;
@@ -55,7 +54,7 @@ mod long {
              WHERE slot_name = '{}'",
             mesh.beds[4].name
         );
-        crate::conflicts::until_holds(&c, &confirmed).await;
+        c.await_true(&confirmed).await;
         stream.terminate().await;
         let log = stream.run(&["teardown", "--yes"]).await.expect(0).stderr;
         assert!(!log.contains("unapplied"), "{log}");
@@ -65,18 +64,17 @@ mod long {
 
     #[tokio::test]
     async fn wait_says_at_once_that_it_cannot_wake_the_producer() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let mut config = bed.config();
         config.text("publisher", "origin", "none");
         let mut pipeline = bed.set_up(&config).await;
         let wait = ["wait", "--lsn", "FFFF/0", "--timeout", "1"];
         let remedy = "Set publisher.url";
-        assert!(!pipeline.run(&wait).await.expect(3).stderr.contains(remedy));
+        assert!(!pipeline.exit_with(3, &wait).await.stderr.contains(remedy));
         config.remove_section("publisher");
         config.text("publisher", "origin", "none");
         pipeline.config = bed.write(&config, "consumer");
-        let log = pipeline.run(&wait).await.expect(3).stderr;
+        let log = pipeline.exit_with(3, &wait).await.stderr;
         assert!(log.contains(remedy), "{log}");
     }
 }

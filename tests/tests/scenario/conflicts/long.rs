@@ -4,9 +4,10 @@ use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
+use walbraid_tests::wait::eventually;
 
-use super::{brief, recorded, rows, skip_error, until_holds};
+use super::{brief, recorded, rows, skip_error};
 
 /// A conflict type, the subscriber's change, and the publisher's. Each starts from (1, 1), (2, 2).
 const CASES: &[(&str, &str, &str)] = &[
@@ -60,7 +61,7 @@ async fn compare_with_native(version: u32) {
     let stack = Stack::own(version, version).await;
     let other = Bed::on(stack.between(&stack, &stack)).await.bare();
     let bed = Bed::on(stack.between(&stack, &stack)).await.bare();
-    let (publisher, ours) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, ours) = bed.sessions().await;
     let native = other.subscriber().await;
     for session in [&publisher, &ours, &native] {
         session
@@ -85,9 +86,7 @@ async fn compare_with_native(version: u32) {
         config.text("conflicts", conflict, "skip");
     }
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     let (name, url) = (&other.name, &bed.publisher_url);
     let retain = if version >= 19 {
         ", retain_dead_tuples"
@@ -112,8 +111,8 @@ async fn compare_with_native(version: u32) {
             .await;
         let reset = "SELECT pg_xact_commit_timestamp(xmin) FROM t WHERE id = 2";
         let is_reset = format!("SELECT '{}' IN ({reset})", publisher.value(reset).await);
-        until_holds(&ours, &is_reset).await;
-        until_holds(&native, &is_reset).await;
+        ours.await_true(&is_reset).await;
+        native.await_true(&is_reset).await;
         // An open transaction keeps the native subscription from forgetting dead rows.
         let holder = other.subscriber().await;
         holder.run("BEGIN; SELECT pg_current_xact_id()").await;
@@ -122,8 +121,8 @@ async fn compare_with_native(version: u32) {
         publisher.run(remote).await;
         expected.push(*conflict);
         expected.sort_unstable();
-        until(conflict, PATIENCE, async || {
-            (native_conflicts(&native).await == expected.join(" ")).then_some(())
+        eventually(conflict, async || {
+            native_conflicts(&native).await == expected.join(" ")
         })
         .await;
         native.run("DELETE FROM t WHERE id > 2").await;
@@ -147,7 +146,7 @@ async fn large_prepared_and_unmappable_transactions_are_resolved_or_skipped() {
     let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE u (LIKE t INCLUDING ALL)")
         .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     subscriber
         .run("INSERT INTO t VALUES (3000, ''); INSERT INTO u VALUES (3000, '')")
         .await;
@@ -180,15 +179,12 @@ async fn large_prepared_and_unmappable_transactions_are_resolved_or_skipped() {
         .run("TRUNCATE u; CREATE TABLE w AS SELECT 1 AS id; DROP TABLE w")
         .await;
     skip_error(&mut pipeline, 26, "does not exist").await;
-    until_holds(
-        &subscriber,
-        "SELECT count(*) = 3003 FROM walbraid.skipped_changes",
-    )
-    .await;
-    assert_eq!(
-        subscriber.value("SELECT sum(length(v)) FROM u").await,
-        "3000000"
-    );
+    subscriber
+        .await_true("SELECT count(*) = 3003 FROM walbraid.skipped_changes")
+        .await;
+    subscriber
+        .assert_value("SELECT sum(length(v)) FROM u", "3000000")
+        .await;
     assert_eq!(rows(&subscriber, "t").await, "(3000,\"\")");
     let expected = [
         "u insert_exists applied",
@@ -211,7 +207,9 @@ async fn large_prepared_and_unmappable_transactions_are_resolved_or_skipped() {
     publisher.run("UPDATE u SET id = -id").await;
     pipeline.catch_up().await;
     assert_eq!(rows(&subscriber, "u").await, "(1,short)");
-    until_holds(&subscriber, "SELECT count(*) = 4 FROM walbraid.conflicts").await;
+    subscriber
+        .await_true("SELECT count(*) = 4 FROM walbraid.conflicts")
+        .await;
     assert_eq!(
         brief(&recorded(&pipeline).await)[3],
         "u update_missing skipped"
@@ -221,8 +219,7 @@ async fn large_prepared_and_unmappable_transactions_are_resolved_or_skipped() {
 
 #[tokio::test]
 async fn what_cannot_converge_fails_check_and_stops_the_stream() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id serial PRIMARY KEY, v int UNIQUE);
          CREATE TABLE keyless AS SELECT 1 AS v; ALTER TABLE keyless REPLICA IDENTITY FULL;
          CREATE TABLE doc (id int PRIMARY KEY, v int, body text);
@@ -230,22 +227,20 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
          INSERT INTO doc VALUES (1, 1, repeat('secret', 2000))",
     )
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let mut config = bed.config();
     config.text("conflicts", "policy", "last_update_wins");
     let mut pipeline = bed.pipeline_with(&config).await;
     let check = ["check", "--set", "conflicts.feedback_slots=typo"];
-    let report = pipeline.run(&check).await.expect(2).stdout;
-    for problem in [
+    let report = pipeline.exit_with(2, &check).await.stdout;
+    report.assert_has(&[
         "changes would loop",
         "slot \"typo\" does not exist",
         "public.t_id_seq can generate the same value",
         "public.keyless: it has no primary key",
         "ALTER TABLE public.doc REPLICA IDENTITY FULL",
         "public.t has a unique index besides",
-    ] {
-        assert!(report.contains(problem), "{problem}: {report}");
-    }
+    ]);
     publisher.run("ALTER SEQUENCE t_id_seq INCREMENT 2").await;
     subscriber
         .run("ALTER SEQUENCE t_id_seq INCREMENT 2 RESTART 2")
@@ -276,12 +271,10 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
     commit_in("1 hour", "INSERT INTO t VALUES (3, 3)").await;
     skip_error(&mut pipeline, 40, "clock skew").await;
     commit_in("4 s", "INSERT INTO t VALUES (5, 5)").await;
-    until_holds(&subscriber, "SELECT count(*) = 2 FROM t").await;
-    assert!(
-        subscriber
-            .holds("SELECT max(pg_xact_commit_timestamp(xmin)) < now() FROM t")
-            .await
-    );
+    subscriber.await_true("SELECT count(*) = 2 FROM t").await;
+    subscriber
+        .assert_true("SELECT max(pg_xact_commit_timestamp(xmin)) < now() FROM t")
+        .await;
     commit_in(
         "-1 hour",
         "UPDATE t SET v = 6 WHERE id = 5; INSERT INTO t VALUES (2, 8)",
@@ -313,11 +306,8 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
 
     publisher.run("UPDATE t SET v = 10 WHERE id = 2").await;
     subscriber.run("ALTER TABLE t ALTER v TYPE bigint").await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.start();
+    pipeline.consumer().expect_event("table_out_of_sync");
     let message = pipeline.consumer().stops(40).await;
     assert!(message.contains("rewrote the local row"), "{message}");
 }
@@ -330,12 +320,10 @@ async fn a_change_that_would_lose_to_a_concurrent_repack_names_that_command() {
     let mut config = bed.config();
     config.text("conflicts", "policy", "last_update_wins");
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
-    bed.publisher().await.run("UPDATE t SET v = 2").await;
-    bed.subscriber().await.run("REPACK (CONCURRENTLY) t").await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.finish().await;
+    bed.run_on_publisher("UPDATE t SET v = 2").await;
+    bed.run_on_subscriber("REPACK (CONCURRENTLY) t").await;
+    pipeline.start();
     let message = pipeline.consumer().stops(40).await;
     assert!(message.contains("REPACK (CONCURRENTLY)"), "{message}");
 }
@@ -345,7 +333,7 @@ async fn a_change_that_would_lose_to_a_concurrent_repack_names_that_command() {
 async fn a_delete_waits_for_an_older_invisible_insert() {
     let bed = Bed::on(Stack::own(14, 14).await).await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
     let mut config = bed.config();
     config.text("conflicts", "policy", "last_update_wins");
@@ -362,7 +350,7 @@ async fn a_delete_waits_for_an_older_invisible_insert() {
     let waits_in = async |event: &str| {
         let query =
             format!("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = '{event}'");
-        until_holds(&subscriber, &query).await;
+        subscriber.await_true(&query).await;
     };
     let writer = bed.subscriber().await;
     let insert = writer.run("SET synchronous_commit = on; INSERT INTO t VALUES (1)");
@@ -385,9 +373,7 @@ async fn check_and_setup_require_commit_timestamps() {
         .await;
     let bed = Bed::on(stack).await.bare();
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
-    bed.subscriber()
-        .await
-        .run(&format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES"))
+    bed.run_on_subscriber(&format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES"))
         .await;
     let mut config = bed.config();
     config
@@ -398,20 +384,18 @@ async fn check_and_setup_require_commit_timestamps() {
     let error = "track_commit_timestamp is off on the subscriber";
     assert!(
         pipeline
-            .run(&["check"])
+            .exit_with(41, &["check"])
             .await
-            .expect(41)
             .stdout
             .contains(error)
     );
-    assert!(pipeline.run(&["setup"]).await.stops(41).contains(error));
+    assert!(pipeline.fail(41, &["setup"]).await.contains(error));
 }
 
 #[tokio::test]
 async fn a_stopped_lane_resumes_after_skip() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let (publisher, subscriber) = bed.sessions().await;
     subscriber.run("INSERT INTO t VALUES (3)").await;
     let mut config = bed.config();
     config
@@ -429,16 +413,12 @@ async fn a_stopped_lane_resumes_after_skip() {
         .await;
     let records = recorded(&pipeline).await;
     let lsn = records[0]["remote_commit_lsn"].as_str().unwrap();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
-    pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
-    until_holds(
-        &subscriber,
-        "SELECT count(*) = 1 FROM walbraid.skipped_changes",
-    )
-    .await;
-    until_holds(&subscriber, "SELECT count(*) = 9 FROM t").await;
+    pipeline.consumer().expect_event("table_out_of_sync");
+    pipeline.succeed(&["skip", "--lsn", lsn]).await;
+    subscriber
+        .await_true("SELECT count(*) = 1 FROM walbraid.skipped_changes")
+        .await;
+    subscriber.await_true("SELECT count(*) = 9 FROM t").await;
     assert_eq!(
         brief(&recorded(&pipeline).await),
         ["t insert_exists stopped"]
@@ -449,13 +429,12 @@ async fn a_stopped_lane_resumes_after_skip() {
 /// The copy commits after the update that follows its snapshot, and must not win against it.
 #[tokio::test]
 async fn copied_rows_lose_and_any_role_leaves_tombstones() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id int PRIMARY KEY, v int) PARTITION BY LIST (id);
          CREATE TABLE leaf PARTITION OF t DEFAULT; GRANT ALL ON t TO PUBLIC",
     )
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let load = "INSERT INTO t VALUES (1, 1), (2, 1)";
     publisher
         .run("ALTER PUBLICATION everything SET (publish_via_partition_root)")
@@ -471,10 +450,7 @@ async fn copied_rows_lose_and_any_role_leaves_tombstones() {
     );
     let setup = ["setup", "--copy", copy.as_str()];
     let copying = async {
-        until("the copy runs", PATIENCE, async || {
-            gate.exists().then_some(())
-        })
-        .await;
+        eventually("the copy runs", async || gate.exists()).await;
         publisher.run("UPDATE t SET v = 2").await;
         subscriber.run(load).await;
         std::fs::remove_file(&gate).unwrap();
@@ -487,11 +463,8 @@ async fn copied_rows_lose_and_any_role_leaves_tombstones() {
              ALTER TABLE t RENAME renamed TO id",
         )
         .await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.start();
+    pipeline.consumer().expect_event("table_out_of_sync");
     pipeline.catch_up().await;
     assert_eq!(rows(&subscriber, "t").await, "(1,2)");
     assert_eq!(

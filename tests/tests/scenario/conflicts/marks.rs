@@ -30,7 +30,7 @@ async fn a_known_difference_is_marked_until_verify_finds_the_table_equal() {
          ALTER TABLE keyless ADD g int GENERATED ALWAYS AS IDENTITY",
     )
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for table in &tables[..5] {
         publisher
             .run(&format!("INSERT INTO {table} VALUES (0, 0)"))
@@ -56,7 +56,7 @@ async fn a_known_difference_is_marked_until_verify_finds_the_table_equal() {
     assert_eq!(rows(&subscriber, MARKS).await, missed);
     let is_atomic = "SELECT bool_and(m.xmin = r.xmin) FROM walbraid.out_of_sync m, many r
                      WHERE m.table_name = 'many'";
-    assert!(subscriber.holds(is_atomic).await);
+    subscriber.assert_true(is_atomic).await;
 
     publisher.run("INSERT INTO skipped VALUES (0, 1)").await;
     skip_error(&mut pipeline, 27, "conflict=insert_exists").await;
@@ -68,7 +68,7 @@ async fn a_known_difference_is_marked_until_verify_finds_the_table_equal() {
     subscriber
         .run("UPDATE skipped SET v = 1; INSERT INTO single VALUES (0, 1)")
         .await;
-    pipeline.run(&["verify"]).await.expect(7);
+    pipeline.exit_with(7, &["verify"]).await;
     let left = "(guarded,update_missing) (keyless,update_missing) (many,update_missing)";
     assert_eq!(rows(&subscriber, MARKS).await, left);
     assert_eq!(rows(&subscriber, "walbraid.table_sync").await, "");

@@ -11,7 +11,7 @@ use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::trouble::{SLOT_IN_USE, TARGET};
 
-use super::{rows, until_holds};
+use super::rows;
 
 pub(super) const A: usize = 0;
 pub(super) const B: usize = 1;
@@ -45,10 +45,10 @@ impl Mesh {
         let open_bed = async |_| Bed::on(stack.between(&stack, &stack)).await.bare();
         let beds = join_all(pairs.iter().map(open_bed)).await;
         let mut urls = vec![beds[0].publisher_url.clone()];
-        beds[0].publisher().await.run(schema).await;
+        beds[0].run_on_publisher(schema).await;
         for bed in &beds[..nodes - 1] {
             let sql = format!("{schema}; CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
-            bed.subscriber().await.run(&sql).await;
+            bed.run_on_subscriber(&sql).await;
             urls.push(bed.subscriber_url.clone());
         }
         let mut streams = BTreeMap::new();
@@ -67,11 +67,10 @@ impl Mesh {
                 .text("conflicts", "feedback_slots", &slots.join(","));
             adjust(&mut config);
             let mut pipeline = bed.set_up(&config).await;
-            pipeline.start_producer();
             pipeline
-                .producer()
+                .spawn_producer()
                 .expect(&[SLOT_IN_USE])
-                .expect_in_log(event("no_replica_identity"));
+                .expect_event("no_replica_identity");
             pipeline
                 .producer()
                 .wait_for_log(event("process_started").with("producer"))
@@ -99,8 +98,7 @@ impl Mesh {
     pub(super) fn start(&mut self, from: usize, to: usize) -> &mut Pipeline {
         let pipeline = self.stream(from, to);
         if pipeline.consumer.is_none() {
-            pipeline.start_consumer();
-            pipeline.consumer().expect(&[TARGET]);
+            pipeline.spawn_consumer().expect(&[TARGET]);
         }
         pipeline
     }
@@ -127,11 +125,10 @@ impl Mesh {
     }
 
     pub(super) async fn until_pruned(&self, node: usize) {
-        until_holds(
-            &self.node(node).await,
-            "SELECT count(*) = 0 FROM walbraid.tombstones",
-        )
-        .await;
+        self.node(node)
+            .await
+            .await_true("SELECT count(*) = 0 FROM walbraid.tombstones")
+            .await;
     }
 
     /// Stops and tears down the streams from and to a node.
@@ -144,7 +141,7 @@ impl Mesh {
             .collect();
         join_all(removed.iter_mut().map(Pipeline::terminate)).await;
         for pipeline in removed {
-            pipeline.run(&["teardown", "--yes"]).await.expect(0);
+            pipeline.succeed(&["teardown", "--yes"]).await;
         }
     }
 

@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::stack::Stack;
 
     use crate::conflicts::mesh::{A, B, Mesh};
-    use crate::conflicts::{rows, until_holds};
+    use crate::conflicts::rows;
 
     const CREATE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
@@ -20,7 +20,7 @@ mod long {
         .await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.start(from, to).consumer();
-            consumer.expect_in_log(event("table_out_of_sync"));
+            consumer.expect_event("table_out_of_sync");
         }
         mesh.drain().await;
         mesh
@@ -51,7 +51,7 @@ mod long {
         let is_free = "SELECT NOT EXISTS (TABLE walbraid.tracking_starts)
             AND NOT EXISTS (TABLE walbraid.tombstones)";
         for node in [&a, &b] {
-            until_holds(node, is_free).await;
+            node.await_true(is_free).await;
         }
         b.run(&format!("{CREATE}; INSERT INTO t VALUES (1)")).await;
         mesh.drain().await;
@@ -70,7 +70,7 @@ mod long {
             .run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
             .await;
         a.run("CREATE INDEX CONCURRENTLY i ON t (id)").await;
-        until_holds(&b, "SELECT to_regclass('i') IS NOT NULL").await;
+        b.await_true("SELECT to_regclass('i') IS NOT NULL").await;
         b.run("INSERT INTO t VALUES (2)").await;
         reader.run("COMMIT").await;
         mesh.drain().await;
@@ -78,7 +78,7 @@ mod long {
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "(1) (2) (3)");
         let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = 'i'::regclass";
-        assert!(b.holds(is_valid).await);
+        b.assert_true(is_valid).await;
         let back = mesh.stream(B, A).consumer();
         assert_eq!(
             back.count_in_log(event("ddl_applied").with("CREATE INDEX")),
@@ -101,7 +101,7 @@ mod long {
             a.run(&format!("INSERT INTO t VALUES ({key})")).await;
             let waits = "SELECT count(*) > 0 FROM pg_locks WHERE relation = 't'::regclass
                 AND mode = 'RowExclusiveLock' AND NOT granted";
-            until_holds(&b, waits).await;
+            b.await_true(waits).await;
             if key == 2 {
                 migration.run("DELETE FROM t WHERE id = 0").await;
             }

@@ -7,15 +7,15 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::PUBLICATION;
-    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::text::AssertText;
     use walbraid_tests::wait::moment;
 
     use crate::conflicts::groups::{NEW_KEYS, TRAIL, was_grouped, write_backlogs};
     use crate::conflicts::mesh::{A, B, C, Mesh};
-    use crate::conflicts::{brief, recorded, skip_error, until_holds};
+    use crate::conflicts::{brief, recorded, skip_error};
 
     const ONE_ROW: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)";
 
@@ -45,7 +45,7 @@ mod long {
             let is_clean = "SELECT NOT EXISTS (TABLE walbraid.ddl_reports)
                 AND NOT EXISTS (TABLE walbraid.out_of_sync)
                 AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'u'::regclass)";
-            assert!(node.holds(is_clean).await);
+            node.assert_true(is_clean).await;
         }
         a.run("CREATE TABLE numbered (id serial PRIMARY KEY)").await;
         mesh.drain().await;
@@ -67,11 +67,9 @@ mod long {
     async fn assert_kept(node: &Session) {
         let pruned = "SELECT walbraid.prune_tombstones(100) = 0
             AND NOT EXISTS (SELECT FROM walbraid.tombstones WHERE lsn IS NULL)";
-        until_holds(node, pruned).await;
-        assert_eq!(
-            node.value("SELECT count(*) FROM walbraid.tombstones").await,
-            "1"
-        );
+        node.await_true(pruned).await;
+        node.assert_value("SELECT count(*) FROM walbraid.tombstones", "1")
+            .await;
     }
 
     /// B has replayed the delete, but its earlier update has not reached A.
@@ -103,7 +101,7 @@ mod long {
             "SELECT (local_origin, local_xid, local_commit_time)
                 = ('local', {xid}, pg_xact_commit_timestamp('{xid}')) FROM walbraid.conflicts"
         );
-        assert!(a.holds(&names_the_delete).await);
+        a.assert_true(&names_the_delete).await;
         mesh.until_pruned(A).await;
         mesh.until_pruned(B).await;
         mesh.finish().await;
@@ -168,14 +166,14 @@ mod long {
         a.run("INSERT INTO t VALUES (3, 0); DELETE FROM t").await;
         mesh.start(B, A)
             .consumer()
-            .expect_in_log(event("tombstones_expired"));
+            .expect_event("tombstones_expired");
         mesh.until_pruned(A).await;
         mesh.stream(B, A).start_producer();
         for error in ["the row may have been deleted", "inserting into public.t"] {
             skip_error(mesh.stream(B, A), 40, error).await;
             mesh.stream(B, A)
                 .consumer()
-                .expect_in_log(event("tombstones_expired"));
+                .expect_event("tombstones_expired");
         }
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "(2,2)");
@@ -225,7 +223,7 @@ mod long {
             INSERT INTO day VALUES ('é', '2001-02-03 04:05+00', 1)";
         let mut mesh = mesh(2, schema).await;
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
-        mesh.stream(A, B).run(&["check"]).await.expect(0);
+        mesh.stream(A, B).succeed(&["check"]).await;
         a.run("INSERT INTO spelled VALUES ('A', 1.0, '1 day', '-0', '[1.0]')")
             .await;
         b.run("INSERT INTO spelled VALUES ('a', 1.00, '24 hours', 0, '[1]'); DELETE FROM spelled")
@@ -263,14 +261,14 @@ mod long {
         mesh.start(B, A)
             .consumer()
             .expect_in_log("conflict=update_missing")
-            .expect_in_log(event("table_out_of_sync"));
+            .expect_event("table_out_of_sync");
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "");
         let marked = a.value("SELECT cause FROM walbraid.out_of_sync").await;
         assert_eq!(marked, "update_missing");
         let enabled =
             "SELECT bool_and(tgenabled <> 'D') FROM pg_trigger WHERE tgrelid = 't'::regclass";
-        assert!(a.holds(enabled).await);
+        a.assert_true(enabled).await;
         mesh.finish().await;
     }
 
@@ -290,13 +288,11 @@ mod long {
         );
         mesh.node(B).await.run(&replace).await;
         let report = mesh.stream(A, B).run(&["check"]).await.expect(26).stdout;
-        for problem in [
+        report.assert_has(&[
             "public.t: its replica identity is not its primary key",
             "public.t can differ between nodes: the subscriber does not publish it",
             "public.u can differ between nodes: the nodes publish different columns",
-        ] {
-            assert!(report.contains(problem), "{problem}: {report}");
-        }
+        ]);
         let report = mesh.stream(B, A).run(&["check"]).await.stdout;
         assert!(report.contains("the publication omits"), "{report}");
         mesh.finish().await;
@@ -367,7 +363,7 @@ mod long {
             let to = (from + random.random_range(1..nodes)) % nodes;
             let kills = async {
                 moment(Duration::from_millis(random.random_range(0..800))).await;
-                mesh.stream(from, to).consumer.take().unwrap().kill().await;
+                mesh.stream(from, to).kill_consumer().await;
                 mesh.start(from, to);
                 mesh.stream(to, from).restart_producer().await;
             };

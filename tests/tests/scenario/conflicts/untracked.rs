@@ -2,13 +2,12 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
-    use walbraid_tests::log::event;
     use walbraid_tests::managed::{MANAGED_VERSION, Provider};
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
 
     use crate::conflicts::mesh::{A, B, Mesh};
-    use crate::conflicts::{rows, until_holds};
+    use crate::conflicts::rows;
 
     const TABLES: &str = "
         CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE quiet (id int PRIMARY KEY);
@@ -36,7 +35,7 @@ mod long {
         mesh.drain().await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.stream(from, to).consumer();
-            consumer.expect_in_log(event("table_out_of_sync"));
+            consumer.expect_event("table_out_of_sync");
         }
         let producer = mesh.stream(A, B).producer.take();
         producer.unwrap().terminate().await;
@@ -96,10 +95,8 @@ mod long {
         mesh.stream(A, B).catch_up().await;
         let marks = "SELECT string_agg(table_name || ' ' || cause, ', ' ORDER BY table_name)
             FROM walbraid.out_of_sync";
-        assert_eq!(
-            b.value(marks).await,
-            "late untracked_deletes, quiet old_shape"
-        );
+        b.assert_value(marks, "late untracked_deletes, quiet old_shape")
+            .await;
 
         // The consumer has mapped this table, and gets a row before it notices the column.
         a.run("INSERT INTO t VALUES (1)").await;
@@ -107,7 +104,7 @@ mod long {
         b.run("ALTER TABLE t ADD w int DEFAULT 1").await;
         a.run("INSERT INTO t VALUES (2)").await;
         let is_marked = "EXISTS (SELECT FROM walbraid.out_of_sync WHERE table_name = 't')";
-        until_holds(&b, &format!("SELECT {is_marked}")).await;
+        b.await_true(&format!("SELECT {is_marked}")).await;
     }
 
     #[tokio::test]
@@ -129,7 +126,7 @@ mod long {
         race(&a, &b, "late", 1).await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.start(from, to).consumer();
-            consumer.expect_in_log(event("table_out_of_sync"));
+            consumer.expect_event("table_out_of_sync");
         }
         resume(&mut mesh).await;
         assert_eq!(rows(&b, MARKED).await, "(early)");
@@ -149,7 +146,7 @@ mod long {
             report.contains("public.late are not tracked")
         };
         assert!(is_reported().await);
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         assert!(!is_reported().await);
         let subscriber = bed.subscriber().await;
         subscriber
@@ -194,13 +191,12 @@ mod long {
         let admin = Session::open(&url).await;
         admin.run("CREATE TABLE later (id int PRIMARY KEY)").await;
         let is_tracked = "SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'later'::regclass)";
-        assert!(node.holds(is_tracked).await);
+        node.assert_true(is_tracked).await;
     }
 
     #[tokio::test]
     async fn a_table_of_another_owner_fails_check_and_is_marked() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
         let (a, b, role) = (bed.publisher().await, bed.subscriber().await, &bed.name);
         let database = b.value("SELECT current_database()").await;
         let functions = "SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc
@@ -227,20 +223,17 @@ mod long {
         let mut pipeline = bed.set_up(&config).await;
         b.run("SET session_replication_role = replica").await;
         race(&a, &b, "t", 1).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.start();
+        pipeline.consumer().expect_event("table_out_of_sync");
         pipeline.catch_up().await;
         assert_eq!(rows(&b, MARKED).await, "(t)");
         let refusal = "the table belongs to role postgres";
-        let report = pipeline.run(&["check"]).await.expect(26).stdout;
+        let report = pipeline.exit_with(26, &["check"]).await.stdout;
         assert!(report.contains(refusal), "{report}");
 
         let as_superuser = format!("subscriber.url={}", bed.subscriber_url);
         let setup = ["setup", "--set", &as_superuser];
-        pipeline.run(&setup).await.expect(0);
+        pipeline.succeed(&setup).await;
         assert!(!pipeline.run(&["check"]).await.stdout.contains(refusal));
         b.run("DELETE FROM walbraid.out_of_sync").await;
         a.run("INSERT INTO t VALUES (2)").await;
@@ -263,10 +256,11 @@ mod long {
         }
         let is_restored = "SELECT bool_and(fires_always) FROM walbraid.delete_triggers
             WHERE relation = 'quiet'::regclass";
-        until_holds(&b, is_restored).await;
+        b.await_true(is_restored).await;
         a.run("INSERT INTO quiet VALUES (2)").await;
         resume(&mut mesh).await;
-        until_holds(&b, &format!("SELECT count(*) > 1 FROM {MARKED} m")).await;
+        b.await_true(&format!("SELECT count(*) > 1 FROM {MARKED} m"))
+            .await;
         assert_eq!(rows(&b, MARKED).await, "(t) (tree)");
         assert_eq!(mesh.agreed("quiet").await, "(2)");
         mesh.finish().await;
@@ -290,7 +284,7 @@ mod long {
             ALTER TABLE k REPLICA IDENTITY FULL";
         let mut mesh = Mesh::new(Stack::shared().await, 2, schema, |_| ()).await;
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
-        mesh.stream(A, B).run(&["check"]).await.expect(0);
+        mesh.stream(A, B).succeed(&["check"]).await;
         for sign in ["", "-"] {
             let row = format!("'{{1.0}}', '[1.0,)', '(1.0,24:00)', '[{sign}1.0]'");
             a.run(&format!("INSERT INTO k VALUES ({row})")).await;

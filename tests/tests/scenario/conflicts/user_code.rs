@@ -1,6 +1,5 @@
 //! A user's casts and rules do not change what is applied, and `check` names the untrusted owners.
 
-use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 
 /// Every cast replaces its value, so any use of one shows as a difference.
@@ -27,9 +26,8 @@ const TYPES: &str = "
 
 #[tokio::test]
 async fn casts_and_rules_of_the_user_change_no_value() {
-    let bed = Bed::new().await.bare();
-    bed.both(TYPES).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let bed = Bed::bare_with(TYPES).await;
+    let (publisher, subscriber) = bed.sessions().await;
     let mut config = bed.config();
     config.text("conflicts", "insert_exists", "apply_remote");
     let mut pipeline = bed.pipeline_with(&config).await;
@@ -47,15 +45,13 @@ async fn casts_and_rules_of_the_user_change_no_value() {
     publisher
         .run("UPDATE folded SET p = (2, 'EUR'), n = '{2}'")
         .await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(super::rows(&subscriber, "keyless").await, "(\"(1,1)\")");
     pipeline.terminate().await;
 }
 
 async fn owner_warnings(pipeline: &Pipeline) -> Vec<String> {
-    let output = pipeline.run(&["check", "--json"]).await.expect(0);
-    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    let report = pipeline.succeed(&["check", "--json"]).await.json();
     let findings = report["findings"].as_array().unwrap().iter();
     findings
         .filter(|one| one["subject"].as_str().unwrap().ends_with(": owners"))
@@ -65,8 +61,7 @@ async fn owner_warnings(pipeline: &Pipeline) -> Vec<String> {
 
 #[tokio::test]
 async fn check_names_each_owner_that_could_gain_privileges() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE DOMAIN small AS int; CREATE TYPE pair AS (a small[], b int);
          CREATE FUNCTION fill() RETURNS int LANGUAGE sql RETURN 1;
          CREATE FUNCTION idle() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
@@ -83,7 +78,7 @@ async fn check_names_each_owner_that_could_gain_privileges() {
     let others = "ALTER DOMAIN small OWNER TO pg_read_all_settings;
                   ALTER FUNCTION fill OWNER TO pg_read_all_stats;
                   ALTER TABLE t ENABLE REPLICA TRIGGER idle";
-    bed.subscriber().await.run(others).await;
+    bed.run_on_subscriber(others).await;
     let warnings = owner_warnings(&pipeline).await;
     let expected = [
         ("publisher", "pg_monitor", "table public.leaf"),

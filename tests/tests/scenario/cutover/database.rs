@@ -31,7 +31,7 @@ mod long {
         let create = "CREATE DATABASE @ TEMPLATE template0 LOCALE 'C'";
         server.run(&name(create)).await;
         bed.both(&name(TABLES)).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let wanted = "CREATE ROLE @_gateway NOINHERIT IN ROLE @_staff;
             INSERT INTO root VALUES (1), (11); INSERT INTO child VALUES (1)";
         publisher.run(&name(wanted)).await;
@@ -41,16 +41,15 @@ mod long {
 
         let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
         for command in ["check", "setup"] {
-            let said = pipeline.run(&[command]).await.expect(0).stdout;
+            let said = pipeline.succeed(&[command]).await.stdout;
             assert_has(&said, &["another locale", "LC_COLLATE 'C.UTF-8'"]);
         }
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline.run(&["wait"]).await.expect(0);
+        pipeline.start();
+        pipeline.succeed(&["wait"]).await;
         let all = "child high low middle parent root";
         assert_eq!(subscriber.value(ANALYZED).await, all);
 
-        let report = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
+        let report = pipeline.exit_with(8, &["cutover", "--check"]).await.stdout;
         assert_has(&report, &["[--accept schema:locale]"]);
         let (_, rest) = report.split_once(" TEMPLATE ").unwrap();
         let (options, _) = rest.split_once(';').unwrap();
@@ -67,7 +66,7 @@ mod long {
         let forget = "DELETE FROM pg_statistic WHERE starelid = ANY ('{root,child}'::regclass[])";
         subscriber.run(forget).await;
         let command = ["cutover", "--quiet-period=0", "--accept=schema:locale"];
-        let report = pipeline.run(&command).await.expect(0).stdout;
+        let report = pipeline.succeed(&command).await.stdout;
         assert_has(&report, &["analyzed  2 tables"]);
         assert_eq!(subscriber.value(ANALYZED).await, all);
         pipeline.await_end().await;

@@ -3,7 +3,7 @@
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::session::Session;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::ddl::commands::assert_has;
     use crate::ddl::{replicating, with_lanes};
@@ -31,15 +31,12 @@ mod long {
         writer: &Session,
         commit: &str,
     ) -> String {
-        until("the last cutover's session ends", PATIENCE, async || {
-            (!publisher.holds(IS_WATCHING).await).then_some(())
+        eventually("the last cutover's session ends", async || {
+            !publisher.holds(IS_WATCHING).await
         })
         .await;
         let (outcome, ()) = tokio::join!(pipeline.run(&CUTOVER), async {
-            until("cutover waits for the transaction", PATIENCE, async || {
-                publisher.holds(IS_WATCHING).await.then_some(())
-            })
-            .await;
+            publisher.await_true(IS_WATCHING).await;
             writer.run(commit).await;
         });
         outcome.expect(8).stdout
@@ -71,7 +68,7 @@ mod long {
         other.run(OTHER_TENANT).await;
         // The limit also applies to the drain and the comparison, which must succeed.
         let impatient = [&CUTOVER[..], &["--timeout", "5"]].concat();
-        let refusal = pipeline.run(&impatient).await.expect(8).stdout;
+        let refusal = pipeline.exit_with(8, &impatient).await.stdout;
         let pid = other.value("SELECT pg_backend_pid()").await;
         assert_has(&refusal, &[&format!("pid {pid} "), "did not end in time"]);
         other.run("ROLLBACK").await;
@@ -126,7 +123,7 @@ mod long {
         let mut pipeline = bed.pipeline_with(&config).await;
         // Each request moves the WAL, so each wait needs a new heartbeat.
         for _ in 0..2 {
-            pipeline.run(&["wait", "--timeout", "60"]).await.expect(0);
+            pipeline.succeed(&["wait", "--timeout", "60"]).await;
         }
         pipeline.terminate().await;
     }

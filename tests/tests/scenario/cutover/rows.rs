@@ -11,13 +11,12 @@ const ACCOUNTS: &str = "CREATE TABLE account (id int PRIMARY KEY, balance int);
 
 async fn cut_over(pipeline: &Pipeline, options: &[&str], code: i32) -> String {
     let command = [&CUTOVER, options].concat();
-    pipeline.run(&command).await.expect(code).stdout
+    pipeline.exit_with(code, &command).await.stdout
 }
 
 #[tokio::test]
 async fn wrong_rows_are_refused_also_after_a_rehearsal_unless_the_comparison_is_declined() {
-    let bed = Bed::new().await.bare();
-    bed.both(ACCOUNTS).await;
+    let bed = Bed::bare_with(ACCOUNTS).await;
     let mut pipeline = bed.pipeline().await;
     cut_over(&pipeline, &["--check"], 0).await;
     let subscriber = bed.subscriber().await;
@@ -28,33 +27,31 @@ async fn wrong_rows_are_refused_also_after_a_rehearsal_unless_the_comparison_is_
     assert_has(&refusal, &["1 changed, 0 missing, 1 extra", "NOT safe"]);
 
     // The stream continues, and the publisher takes writes.
-    let publisher = bed.publisher().await;
-    publisher.run("DELETE FROM account WHERE id = 1").await;
+    bed.run_on_publisher("DELETE FROM account WHERE id = 1")
+        .await;
     pipeline.catch_up().await;
     cut_over(&pipeline, &["--no-verify", "--verify"], 8).await;
     cut_over(&pipeline, &["--no-verify"], 8).await;
     let report = cut_over(&pipeline, &["--no-verify", "--accept=rows"], 0).await;
     let verdict = report.lines().last().unwrap();
     assert_has(verdict, &["It is safe", "NOT compared (--no-verify)"]);
-    assert_eq!(
-        subscriber.value("SELECT count(*) FROM account").await,
-        "100"
-    );
+    subscriber
+        .assert_value("SELECT count(*) FROM account", "100")
+        .await;
     pipeline.await_end().await;
 }
 
 #[tokio::test]
 async fn a_comparison_of_nothing_is_not_equal() {
-    let bed = Bed::new().await.bare();
-    bed.both(ACCOUNTS).await;
+    let bed = Bed::bare_with(ACCOUNTS).await;
     let archive = format!("ALTER PUBLICATION {PUBLICATION} SET (publish = 'insert, update')");
-    bed.publisher().await.run(&archive).await;
+    bed.run_on_publisher(&archive).await;
     let mut pipeline = bed.pipeline().await;
     let outcome = pipeline.run(&["verify", "--json"]).await;
     assert_ne!(outcome.code, 0);
     assert_eq!(outcome.stdout.parse::<Value>().unwrap()["equal"], false);
     let hinted = ["verify", "--table", "*.*", "--ignore-extra"];
-    pipeline.run(&hinted).await.expect(0);
+    pipeline.succeed(&hinted).await;
     cut_over(&pipeline, &["--check"], 8).await;
     let report = cut_over(&pipeline, &["--check", "--accept=rows"], 0).await;
     assert_has(report.lines().last().unwrap(), &["NOT compared"]);
@@ -92,8 +89,7 @@ mod long {
 
     #[tokio::test]
     async fn a_recent_result_counts_for_a_slow_table_until_the_subscriber_is_written_to() {
-        let bed = Bed::new().await.bare();
-        bed.both(ACCOUNTS).await;
+        let bed = Bed::bare_with(ACCOUNTS).await;
         create_slow_table(&bed).await;
         let mut pipeline = bed.pipeline().await;
         let subscriber = bed.subscriber().await;
@@ -106,7 +102,7 @@ mod long {
 
         let repair = format!("UPDATE slow SET n = 1e131000 WHERE id = 1; {report_writes}");
         subscriber.run(&repair).await;
-        pipeline.run(&["verify"]).await.expect(0);
+        pipeline.succeed(&["verify"]).await;
         let report: Value = cut_over(&pipeline, &["--json"], 0).await.parse().unwrap();
         assert_eq!(report["rows"]["compared"], true);
         assert!(report["rows"]["earlier_result"].is_string(), "{report}");
@@ -120,7 +116,7 @@ mod long {
         create_slow_table(&bed).await;
         let mut pipeline = bed.pipeline().await;
         cut_over(&pipeline, &["--check"], 0).await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         let publisher = bed.publisher().await;
         for step in [
             "ALTER TABLE slow SET UNLOGGED",

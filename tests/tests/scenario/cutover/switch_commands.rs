@@ -7,7 +7,7 @@ mod long {
     use serde_json::{Value, json};
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::process::{Process, run, signal_process};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::ddl::commands::assert_has;
 
@@ -58,9 +58,9 @@ mod long {
             let arguments = [&["cutover", "--switch", hold.as_str()], options].concat();
             let mut command = Process::start(&self.pipeline.config, &arguments);
             command.expect_in_log("");
-            until(step, PATIENCE, async || {
+            eventually(step, async || {
                 assert!(command.is_running(), "{:?}", command.log());
-                self.held.exists().then_some(())
+                self.held.exists()
             })
             .await;
             command
@@ -87,7 +87,7 @@ mod long {
         assert_ne!(code, 0);
         assert_has(&output, &["The clients are on the publisher."]);
         assert_eq!(switch.take_calls(), "resume");
-        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+        bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
 
         // Another timeline stands for a failover, which may have lost a decision.
         switch.hold_in("pause", &[]).await.kill().await;
@@ -103,7 +103,7 @@ mod long {
         signal_process(command.pid(), "HUP");
         command.wait_for_log("ignored   a signal").await;
         let late = "BEGIN READ WRITE; INSERT INTO t VALUES (2); COMMIT";
-        bed.publisher().await.run(late).await;
+        bed.run_on_publisher(late).await;
         let (code, output) = switch.release(command).await;
         assert_eq!(code, 8, "{output}");
         assert_has(
@@ -113,9 +113,9 @@ mod long {
         assert_eq!(switch.take_calls(), "resume pause resume");
         assert_eq!(subscriber.value("SELECT array_agg(id) FROM t").await, "{1}");
 
-        switch.pipeline.producer.take().unwrap().terminate().await;
+        switch.pipeline.terminate_producer().await;
         let finish = ["cutover", "--switch", "--accept=late-writes", "--json"];
-        let finished = switch.pipeline.run(&finish).await.expect(0).stdout;
+        let finished = switch.pipeline.succeed(&finish).await.stdout;
         let expected =
             json!({"clients": "subscriber", "complete": true, "pause_ms": null, "pause_steps": []});
         let finished: Value = serde_json::from_str(&finished).unwrap();
@@ -126,8 +126,7 @@ mod long {
 
     #[tokio::test]
     async fn unreplicated_data_ends_the_pause_and_late_writes_mark_the_reverse_stream() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE UNLOGGED TABLE basket (id int PRIMARY KEY);
              CREATE TABLE u (id int PRIMARY KEY); CREATE TABLE untouched (id int PRIMARY KEY)",
         )
@@ -136,7 +135,7 @@ mod long {
 
         let command = switch.hold_in("pause", &[]).await;
         let unreplicated = "INSERT INTO basket VALUES (1); SELECT lo_create(0)";
-        bed.publisher().await.run(unreplicated).await;
+        bed.run_on_publisher(unreplicated).await;
         let (code, output) = switch.release(command).await;
         assert_eq!(code, 8, "{output}");
         let waivers = [
@@ -168,9 +167,9 @@ mod long {
         // Changes that remain in the slot would count as writes to unknown tables.
         let end = old.value("SELECT pg_current_wal_lsn()").await;
         bed.until_confirmed(&end).await;
-        switch.pipeline.producer.take().unwrap().terminate().await;
+        switch.pipeline.terminate_producer().await;
         let finish = ["cutover", "--switch", "--accept=late-writes"];
-        switch.pipeline.run(&finish).await.expect(0);
+        switch.pipeline.succeed(&finish).await;
         assert_eq!(switch.pipeline.consumer.take().unwrap().end().await, 0);
 
         let refusal = run(&back, &["cutover", "--check"]).await.expect(8).stdout;

@@ -11,8 +11,7 @@ mod long {
 
     #[tokio::test]
     async fn commands_name_the_remedy_and_run_keeps_its_producer_until_the_switch_ends() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = replicating(&bed);
         config
             .text("cutover", "pause_command", "true")
@@ -30,11 +29,11 @@ mod long {
         pipeline.catch_up().await;
         let failing = "--set=cutover.switch_command=false";
         let switch = ["cutover", "--switch", "--reverse", failing];
-        pipeline.run(&switch).await.expect(2);
-        process.wait_for_log(event("stream_switching")).await;
+        pipeline.exit_with(2, &switch).await;
+        process.await_event("stream_switching").await;
         process.terminate().await;
         let mut process = start().await;
-        process.wait_for_log(event("stream_switching")).await;
+        process.await_event("stream_switching").await;
 
         let status = pipeline.run(&["status", "--json", "--check"]).await;
         let status: Value = serde_json::from_str(&status.expect(4).stdout).unwrap();
@@ -62,25 +61,25 @@ mod long {
             "skip --lsn 0/1",
         ] {
             let arguments = Vec::from_iter(refused.split(' '));
-            assert_has(&pipeline.run(&arguments).await.stops(2), &remedy);
+            assert_has(&pipeline.fail(2, &arguments).await, &remedy);
         }
         let back = pipeline.config.with_extension("reverse.toml");
         let refusal = run(&back, &["teardown", "--yes"]).await.stops(2);
         assert_has(&refusal, &remedy);
         assert!(!refusal.contains("--config FILE"), "{refusal}");
-        pipeline.run(&["wait"]).await.stops(31);
+        pipeline.fail(31, &["wait"]).await;
 
         let words = command.split(' ').skip_while(|word| *word != "cutover");
-        pipeline.run(&Vec::from_iter(words)).await.expect(0);
+        pipeline.succeed(&Vec::from_iter(words)).await;
         assert_eq!(process.end().await, 0);
         assert_eq!(process.count_in_log(event("stream_switched")), 1);
         let name = back.file_name().unwrap().to_str().unwrap();
         for command in ["status", "wait"] {
-            let error = pipeline.run(&[command]).await.stops(37);
+            let error = pipeline.fail(37, &[command]).await;
             assert_has(&error, &["has been reversed", name]);
         }
         run(&back, &["teardown", "--yes"]).await.expect(0);
-        let untraced = pipeline.run(&["cutover", "--switch"]).await.stops(37);
+        let untraced = pipeline.fail(37, &["cutover", "--switch"]).await;
         assert_has(&untraced, &["leaves nothing to do"]);
     }
 }

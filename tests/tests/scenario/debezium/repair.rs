@@ -3,10 +3,10 @@
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
     use walbraid_tests::connect::ConnectorConfig;
-    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
+    use walbraid_tests::text::AssertText;
     use walbraid_tests::topic::Topic;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::debezium::long::{await_equal_sink, configure_export, share_worker};
     use crate::debezium::topics::EventTopics;
@@ -54,14 +54,12 @@ mod long {
             .run("DELETE FROM accounts WHERE id % 10 = 0")
             .await;
         let report = pipeline.run(&["status"]).await.stdout;
-        assert!(
-            report.contains(" teardown\"") && !report.contains("resync"),
-            "{report}"
-        );
-        pipeline.run(&["teardown", "--yes"]).await.expect(0);
-        pipeline.run(&["setup"]).await.expect(0);
+        report.assert_has(&[" teardown\""]);
+        report.assert_lacks(&["resync"]);
+        pipeline.succeed(&["teardown", "--yes"]).await;
+        pipeline.succeed(&["setup"]).await;
         let mut process = Process::start(&pipeline.config, &["run"]);
-        process.expect_in_log(event("export_incomplete"));
+        process.expect_event("export_incomplete");
         for sql in [
             "UPDATE accounts SET name = 'renamed' WHERE id = 1",
             "TRUNCATE accounts; INSERT INTO accounts VALUES (2, 'back'), (101, 'new')",
@@ -70,11 +68,11 @@ mod long {
             publisher.run(sql).await;
             pipeline.catch_up().await;
             assert_ne!(pipeline.run(&["status", "--strict"]).await.code, 0, "{sql}");
-            pipeline.run(&["export", "--again", "*"]).await.expect(0);
+            pipeline.succeed(&["export", "--again", "*"]).await;
             pipeline.catch_up().await;
-            pipeline.run(&["status", "--strict"]).await.expect(0);
+            pipeline.succeed(&["status", "--strict"]).await;
             await_equal_sink(&bed, &worker).await;
-            until("Kafka has compacted the topics", PATIENCE, async || {
+            eventually("Kafka has compacted the topics", async || {
                 // A new event closes the segments, and only closed ones are compacted.
                 publisher
                     .run("UPDATE visits SET credit = credit + 1 WHERE id > 80")
@@ -82,7 +80,7 @@ mod long {
                 pipeline.catch_up().await;
                 let mut events = topics.read().await;
                 events.retain(|one| one.topic == "public.visits" && one.value["after"]["id"] == 50);
-                (events.len() == 1).then_some(())
+                events.len() == 1
             })
             .await;
             assert_adds_up(&bed, &["accounts", "visits"]).await;

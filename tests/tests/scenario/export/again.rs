@@ -8,7 +8,7 @@ use walbraid_tests::config::Config;
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, moment, until};
+use walbraid_tests::wait::{PATIENCE, eventually, moment, until};
 
 use super::{TABLE, alone, await_state, events, read_marks, start, start_marking, status, wait};
 use crate::debezium::topics::EventTopics;
@@ -19,7 +19,7 @@ async fn start_export(bed: &Bed, config: &Config) -> (Pipeline, Process) {
         "{TABLE}; CREATE TABLE other (id int PRIMARY KEY);
          INSERT INTO t VALUES (1, 'a'); INSERT INTO other VALUES (1)"
     );
-    bed.publisher().await.run(&create).await;
+    bed.run_on_publisher(&create).await;
     let mut pipeline = bed.set_up(config).await;
     pipeline.start_producer();
     let exporter = start_marking(&pipeline, "export");
@@ -31,14 +31,14 @@ async fn start_export(bed: &Bed, config: &Config) -> (Pipeline, Process) {
 async fn begin_blocked_copy(bed: &Bed, pipeline: &Pipeline) -> Session {
     let blocker = bed.publisher().await;
     blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
-    pipeline.run(&["export", "--again", "t"]).await.expect(0);
+    pipeline.succeed(&["export", "--again", "t"]).await;
     await_state(pipeline, "copying").await;
     blocker
 }
 
 async fn await_other_events(bed: &Bed, count: usize) {
-    until("the other table continues", PATIENCE, async || {
-        (events(bed, "other").await.len() == count).then_some(())
+    eventually("the other table continues", async || {
+        events(bed, "other").await.len() == count
     })
     .await;
 }
@@ -65,17 +65,14 @@ async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_noth
     let blocker = begin_blocked_copy(&bed, &pipeline).await;
     let is_waiting = "SELECT count(*) > 0 FROM pg_stat_activity
         WHERE datname = current_database() AND wait_event = 'transactionid'";
-    until("the copy waits", PATIENCE, async || {
-        publisher.holds(is_waiting).await.then_some(())
-    })
-    .await;
+    publisher.await_true(is_waiting).await;
     let complete_lsn = status(&pipeline).await["exported_lsn"].take();
     publisher.run(&format!("COMMIT PREPARED {gid}")).await;
     publisher.run(&write(3)).await;
     await_other_events(&bed, 3).await;
     assert_eq!(events(&bed, "t").await, ["r 1 a"]);
     assert_eq!(status(&pipeline).await["exported_lsn"], complete_lsn);
-    let report = pipeline.run(&["status"]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["status"]).await.stdout;
     assert!(report.contains("not atomic"), "{report}");
 
     exporter.kill().await;
@@ -83,11 +80,11 @@ async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_noth
         .producer()
         .count_in_log(event("table_read_started"));
     blocker.run("COMMIT").await;
-    until("the copy has its snapshot", PATIENCE, async || {
+    eventually("the copy has its snapshot", async || {
         let copies = pipeline
             .producer()
             .count_in_log(event("table_read_started"));
-        (copies > earlier_copies).then_some(())
+        copies > earlier_copies
     })
     .await;
     publisher.run(&write(4)).await;
@@ -98,8 +95,7 @@ async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_noth
     ];
     assert_eq!(events(&bed, "t").await, expected);
     assert_eq!(events(&bed, "other").await, ["r 1", "c 2", "c 3", "c 4"]);
-    exporter.terminate().await;
-    pipeline.terminate().await;
+    pipeline.terminate_with(exporter).await;
 
     let all = EventTopics::new(&bed, &bed.name).read().await;
     let list = |topic: &str, pointer: &str| {
@@ -131,7 +127,7 @@ async fn commands_end_while_the_export_commits_without_a_pause() {
     };
     let commands = async {
         for _ in 0..3 {
-            pipeline.run(&["export", "--again", "t"]).await.expect(0);
+            pipeline.succeed(&["export", "--again", "t"]).await;
             wait(&pipeline).await;
             assert_eq!(status(&pipeline).await["state"], "running");
         }
@@ -146,8 +142,7 @@ async fn commands_end_while_the_export_commits_without_a_pause() {
         rows.len() == 3 && rows.iter().all(|pair| pair[0][1..] == pair[1][1..]),
         "{rows:?}"
     );
-    exporter.terminate().await;
-    pipeline.terminate().await;
+    pipeline.terminate_with(exporter).await;
 }
 
 #[tokio::test]
@@ -159,10 +154,7 @@ async fn a_held_change_is_lag_and_a_later_request_waits_unheld() {
     let refused = "cannot build an initial slot snapshot";
     pipeline.producer().expect_in_log(refused);
     let blocker = begin_blocked_copy(&bed, &pipeline).await;
-    pipeline
-        .run(&["export", "--again", "other"])
-        .await
-        .expect(0);
+    pipeline.succeed(&["export", "--again", "other"]).await;
     until("the request is taken", PATIENCE, async || {
         status(&pipeline).await["tables"][0]["copied_rows"].as_u64()
     })
@@ -181,8 +173,7 @@ async fn a_held_change_is_lag_and_a_later_request_waits_unheld() {
     blocker.run("COMMIT").await;
     wait(&pipeline).await;
     assert_eq!(events(&bed, "other").await, ["r 1", "c 2", "r 1", "r 2"]);
-    exporter.terminate().await;
-    pipeline.terminate().await;
+    pipeline.terminate_with(exporter).await;
 }
 
 mod long {
@@ -194,7 +185,7 @@ mod long {
         let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
         let blocker = begin_blocked_copy(&bed, &pipeline).await;
         let changes = "INSERT INTO t VALUES (2, 'b'); TRUNCATE t; INSERT INTO other VALUES (2)";
-        bed.publisher().await.run(changes).await;
+        bed.run_on_publisher(changes).await;
         await_other_events(&bed, 2).await;
         blocker.run("COMMIT").await;
         wait(&pipeline).await;
@@ -203,11 +194,10 @@ mod long {
             ["r 1 a", "c 2 b", "d 1 a", "tombstone", "d 2 b", "tombstone"]
         );
         assert!(read_marks(&pipeline).await["t"].contains("truncated"));
-        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        pipeline.succeed(&["export", "--again", "t"]).await;
         wait(&pipeline).await;
         assert_eq!(read_marks(&pipeline).await, [].into());
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -223,26 +213,21 @@ mod long {
             .replace("postgres@", &format!("{role}:secret@"));
         let (mut pipeline, mut exporter) =
             start_export(&bed, alone(&bed).text("publisher", "url", &url)).await;
-        pipeline
-            .producer()
-            .expect_in_log(event("table_read_failed"));
-        exporter.expect_in_log(event("retry_started"));
+        pipeline.producer().expect_event("table_read_failed");
+        exporter.expect_event("retry_started");
         publisher
             .run(&format!(
                 "REVOKE pg_read_all_data FROM {role}; GRANT SELECT ON other TO {role}"
             ))
             .await;
-        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        pipeline.succeed(&["export", "--again", "t"]).await;
         await_state(&pipeline, "retrying").await;
         publisher
             .run("UPDATE t SET v = 'b'; INSERT INTO other VALUES (2)")
             .await;
         await_other_events(&bed, 2).await;
         assert_eq!(status(&pipeline).await["state"], "retrying");
-        pipeline
-            .run(&["export", "--again", "other"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["export", "--again", "other"]).await;
         await_other_events(&bed, 4).await;
         await_state(&pipeline, "retrying").await;
         publisher
@@ -251,8 +236,7 @@ mod long {
         wait(&pipeline).await;
         assert_eq!(events(&bed, "t").await, ["r 1 a", "u 1 b", "r 1 b"]);
         await_state(&pipeline, "running").await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
         publisher
             .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
             .await;

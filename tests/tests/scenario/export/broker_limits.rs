@@ -10,9 +10,10 @@ mod long {
     use walbraid_tests::process::{Process, peak_resident_bytes};
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::soak;
+    use walbraid_tests::text::AssertText;
     use walbraid_tests::topic::Topic;
     use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING};
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, moment, until};
 
     use super::super::{
         CommittedReader, TABLE, alone, events, read_more, start, status, topic, wait,
@@ -28,7 +29,7 @@ mod long {
             "INSERT INTO t SELECT id, string_agg(md5(id || ' ' || n), '')
              FROM generate_series({first}, {last}) id, generate_series(1, 320) n GROUP BY id"
         );
-        bed.publisher().await.run(&insert).await;
+        bed.run_on_publisher(&insert).await;
     }
 
     fn side_topic(bed: &Bed, suffix: &str) -> Topic {
@@ -50,9 +51,9 @@ mod long {
     }
 
     async fn await_capacity_warning(pipeline: &Pipeline) {
-        until("check names the retention", PATIENCE, async || {
+        eventually("check names the retention", async || {
             let checked = pipeline.run(&["check"]).await;
-            checked.stdout.contains("retention.bytes").then_some(())
+            checked.stdout.contains("retention.bytes")
         })
         .await;
     }
@@ -61,12 +62,11 @@ mod long {
     async fn an_export_finishes_under_a_quota_and_names_it() {
         let bed = Bed::new().await.bare();
         let kafka = SecuredKafka::start(1).await;
-        bed.publisher().await.run(TABLE).await;
+        bed.run_on_publisher(TABLE).await;
         insert_random(&bed, 1, 300).await;
         let mut config = alone(&bed);
         kafka.configure(&mut config, "admin");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         // Only the exporter has the quota, so that the producer does not set its pace.
         for prefix in [&bed.name, &bed.topic.name] {
             kafka.allow_prefix("alice", prefix, &["ALL"]).await;
@@ -81,25 +81,23 @@ mod long {
         // The smaller number takes 30 s, which is three times the timeout of a request.
         let rows = soak::count(1_100, 2_300);
         insert_random(&bed, 301, rows).await;
-        exporter.wait_for_log(event("export_throttled")).await;
+        exporter.await_event("export_throttled").await;
         // `status` gives up on a broker that a busy machine slows down.
         until("status gives the throttled time", PATIENCE, async || {
-            let json = pipeline.run(&["status", "--json"]).await.stdout;
-            json.parse::<Value>().unwrap()["export"]["throttle_ms"].as_u64()
+            pipeline.run(&["status", "--json"]).await.json()["export"]["throttle_ms"].as_u64()
         })
         .await;
-        until("status names the throttling", PATIENCE, async || {
+        eventually("status names the throttling", async || {
             let text = pipeline.run(&["status"]).await.stdout;
-            text.contains("Kafka throttles").then_some(())
+            text.contains("Kafka throttles")
         })
         .await;
-        pipeline.run(&LONG_WAIT).await.expect(0);
+        pipeline.succeed(&LONG_WAIT).await;
         let mut table = topic(&bed, "t");
         kafka.service.address("plain").clone_into(&mut table.kafka);
         let events = read_more(&CommittedReader::open(&table), Vec::new()).await;
         assert_eq!(events.len(), rows as usize);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -117,9 +115,9 @@ mod long {
             .await;
         let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.producer().expect(&[ACKNOWLEDGEMENT, CARRYING]);
-        pipeline.run(&LONG_WAIT).await.expect(0);
+        pipeline.succeed(&LONG_WAIT).await;
         insert_random(&bed, rows + 1, 2 * rows).await;
-        pipeline.run(&LONG_WAIT).await.expect(0);
+        pipeline.succeed(&LONG_WAIT).await;
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
@@ -129,45 +127,40 @@ mod long {
         const ROWS: usize = 100_000;
         let bed = Bed::new().await.bare();
         let rows = format!("{TABLE}; INSERT INTO t SELECT generate_series(1, {ROWS}), ''");
-        bed.publisher().await.run(&rows).await;
+        bed.run_on_publisher(&rows).await;
         let mut config = alone(&bed);
         config.set("export", "transaction_timeout_ms", 4_000);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("retry_started"));
+        exporter.expect_event("retry_started");
         let table = topic(&bed, "t");
-        until("the table has a topic", PATIENCE, async || {
-            table.exists().await.then_some(())
-        })
-        .await;
+        eventually("the table has a topic", async || table.exists().await).await;
         let reader = CommittedReader::open(&table);
         // The exporter is paused most of the time, which makes its only chunk slow.
         exporter.pause();
-        until("rows are committed", PATIENCE, async || {
+        eventually("rows are committed", async || {
             status(&pipeline).await;
             exporter.resume();
             moment(Duration::from_millis(100)).await;
             exporter.pause();
-            (reader.find_stable_offset() > 0).then_some(())
+            reader.find_stable_offset() > 0
         })
         .await;
         exporter.kill().await;
         let exporter = start(&pipeline, "export");
-        pipeline.run(&LONG_WAIT).await.expect(0);
+        pipeline.succeed(&LONG_WAIT).await;
         let mut events = events(&bed, "t").await;
         assert_eq!(events.len(), ROWS);
         events.sort();
         events.dedup();
         assert_eq!(events.len(), ROWS);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
     async fn an_export_stops_after_two_expired_copies_until_it_is_restarted() {
         let bed = Bed::new().await.bare();
-        bed.publisher().await.run(TABLE).await;
+        bed.run_on_publisher(TABLE).await;
         insert_random(&bed, 1, 40).await;
         let mut pipeline = bed.set_up(&alone(&bed)).await;
         let snapshot = side_topic(&bed, ".snapshot");
@@ -179,8 +172,8 @@ mod long {
         pipeline.start_producer();
         let mut exporter = start(&pipeline, "export");
         exporter
-            .expect_in_log(event("export_copy_expired"))
-            .expect_in_log(event("retry_started"));
+            .expect_event("export_copy_expired")
+            .expect_event("retry_started");
         for copies in 1..=2 {
             await_messages(&bed, "request", copies).await;
             exporter.pause();
@@ -199,7 +192,7 @@ mod long {
         let hint = stopped["stop"]["hint"].as_str().unwrap();
         assert!(hint.contains("retention.bytes"), "{hint}");
         assert_eq!(exporter.count_in_log(event("export_copy_expired")), 2);
-        pipeline.run(&["status", "--check"]).await.expect(4);
+        pipeline.exit_with(4, &["status", "--check"]).await;
 
         snapshot.configure("retention.bytes", "-1").await;
         exporter.terminate().await;
@@ -209,14 +202,12 @@ mod long {
         events.sort();
         events.dedup();
         assert_eq!(events.len(), 40);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
     async fn a_subscribers_copy_stops_after_it_has_expired_twice_until_a_restart() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         insert_random(&bed, 1, 10).await;
         let mut config = bed.config();
         config
@@ -226,9 +217,8 @@ mod long {
         let snapshot = side_topic(&bed, ".snapshot");
         snapshot.configure("retention.bytes", "1000").await;
         await_capacity_warning(&pipeline).await;
-        pipeline.start_consumer();
         pipeline
-            .consumer()
+            .spawn_consumer()
             .expect_in_log(event("table_copy_failed").with("expired"));
         for copies in 1..=2 {
             await_messages(&bed, "request", copies).await;
@@ -243,16 +233,12 @@ mod long {
         pipeline.consumer().wait_for_log(stopped).await;
         pipeline.start_producer();
         let waited = pipeline.run(&["wait", "--timeout", "55"]).await.stderr;
-        assert!(
-            waited.contains("has stopped") && waited.contains("retention.bytes"),
-            "{waited}"
-        );
-        pipeline.run(&["status", "--strict"]).await.expect(4);
+        waited.assert_has(&["has stopped", "retention.bytes"]);
+        pipeline.exit_with(4, &["status", "--strict"]).await;
 
         snapshot.configure("retention.bytes", "-1").await;
         pipeline.terminate().await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         wait(&pipeline).await;
         bed.assert_equal().await;
         pipeline.terminate().await;
@@ -303,7 +289,7 @@ mod long {
 
     async fn read_in_bounded_memory(pipeline: &Pipeline) {
         let readers = ["consume", "export"].map(|command| (command, start(pipeline, command)));
-        pipeline.run(&LONG_WAIT).await.expect(0);
+        pipeline.succeed(&LONG_WAIT).await;
         for (command, process) in readers {
             let bytes = peak_resident_bytes(process.pid()).unwrap();
             assert!(bytes < 200_000_000, "{command} used {bytes} bytes");

@@ -18,8 +18,7 @@ mod long {
 
     #[tokio::test]
     async fn a_plain_role_catches_up_with_a_copy_lanes_and_ddl() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let publisher = bed.publisher().await;
         publisher.run("INSERT INTO t VALUES (1, 'copied')").await;
         let mut config = with_subscriber(&bed);
@@ -50,13 +49,10 @@ mod long {
         pipeline.start_consumer();
         wait(&pipeline).await;
 
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         publisher.run(BACKLOG).await;
         pipeline.start_producer();
-        pipeline
-            .producer()
-            .wait_for_log(event("catch_up_ended"))
-            .await;
+        pipeline.producer().await_event("catch_up_ended").await;
         assert_eq!(
             pipeline.producer().count_in_log(event("catch_up_refused")),
             0
@@ -66,7 +62,6 @@ mod long {
         assert_adds_up(&bed, &["t"]).await;
         assert_eq!(events(&bed, "t").await.len(), 1 + 4_000 + 3_001);
         assert!(read_marks(&pipeline).await.is_empty());
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::text::AssertText;
 
     use crate::export::{alone, events, start_marking, wait};
 
@@ -41,8 +42,7 @@ mod long {
         config
             .text("ddl", "mode", ddl_mode)
             .text("export", "exclude_columns", &excluded);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         // Ordinary migrations need no decision.
@@ -59,10 +59,7 @@ mod long {
             let sql = format!("{ADD}; INSERT INTO @ VALUES (2, 'SECRET'); {later}");
             publisher.run(&sql.replace('@', table)).await;
             let error = exporter.stops(26).await;
-            assert!(
-                error.contains(&format!("\"folded\" of table public.{table}")),
-                "{error}"
-            );
+            error.assert_has(&[&format!("\"folded\" of table public.{table}")]);
             excluded += &format!(",public.{table}.folded");
             bed.write(
                 config.text("export", "exclude_columns", &excluded),
@@ -72,8 +69,7 @@ mod long {
             wait(&pipeline).await;
             assert_eq!(events(&bed, table).await, ["r 1", "c 2"]);
         }
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]

@@ -44,9 +44,8 @@ mod long {
         );
         let exporter = start(&pipeline, "export");
         pipeline
-            .run(&["wait", "--lsn", &lsn, "--timeout", "40"])
-            .await
-            .expect(0);
+            .succeed(&["wait", "--lsn", &lsn, "--timeout", "40"])
+            .await;
         exporter.terminate().await;
     }
 
@@ -135,8 +134,7 @@ mod long {
             .set("publisher", "two_phase", true)
             .set("producer", "record_bytes_max", 40_000);
         config.text("export", "exclude_columns", "public.t.padding");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start(&pipeline, "export");
         wait(&pipeline).await;
 
@@ -198,8 +196,7 @@ mod long {
             seen_lengths.len() > 2,
             "the export made no progress between the kills"
         );
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -215,7 +212,7 @@ mod long {
         let frozen = start(&pipeline, "export");
         wait(&pipeline).await;
         let standby = start(&pipeline, "export");
-        standby.wait_for_log(event("exporter_standby")).await;
+        standby.await_event("exporter_standby").await;
 
         publisher.run(&insert(1, ROWS, "'a'")).await;
         let table = topic(&bed, "t");
@@ -225,7 +222,7 @@ mod long {
         publisher.run(&insert(ROWS + 1, 1, "'a'")).await;
         wait(&pipeline).await;
         frozen.resume();
-        frozen.wait_for_log(event("exporter_standby")).await;
+        frozen.await_event("exporter_standby").await;
         publisher.run(&insert(ROWS + 2, 1, "'a'")).await;
         wait(&pipeline).await;
         let expected = (1..=ROWS + 2).map(|id| format!("c {id} a"));
@@ -256,8 +253,7 @@ mod long {
             .await;
         let mut config = alone(&bed);
         config.set("export", "transaction_metadata", true);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start(&pipeline, "export");
         let is_copying = async || {
             let status = status(&pipeline).await;
@@ -267,7 +263,7 @@ mod long {
         until("rows are committed", PATIENCE, is_copying).await;
         exporter.kill().await;
         exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("retry_started"));
+        exporter.expect_event("retry_started");
         wait(&pipeline).await;
 
         exporter.terminate().await;
@@ -275,9 +271,9 @@ mod long {
         config.write(&pipeline.config);
         exporter = start(&pipeline, "export");
         exporter
-            .expect_in_log(event("export_transaction_split"))
-            .expect_in_log(event("retry_started"));
-        exporter.wait_for_log(event("export_started")).await;
+            .expect_event("export_transaction_split")
+            .expect_event("retry_started");
+        exporter.await_event("export_started").await;
         wait(&pipeline).await;
 
         // The exporter only runs for moments, so the transaction is slow on any machine.
@@ -311,7 +307,7 @@ mod long {
         until("a part is committed", PATIENCE, is_committed).await;
         exporter.kill().await;
         exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("retry_started"));
+        exporter.expect_event("retry_started");
         wait(&pipeline).await;
 
         let mut events = read_more(&reader, Vec::new()).await;
@@ -325,7 +321,6 @@ mod long {
             )
         };
         assert!(events == Vec::from_iter((1..=2 * ROWS).map(expected)));
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

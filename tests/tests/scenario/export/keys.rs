@@ -96,7 +96,7 @@ async fn create_keyed_tables(bed: &Bed) {
              INSERT INTO {table} SELECT {value} FROM generate_series(1, 4) g;"
         );
     }
-    bed.publisher().await.run(&script).await;
+    bed.run_on_publisher(&script).await;
 }
 
 async fn migrate_and_delete(bed: &Bed) {
@@ -126,10 +126,7 @@ async fn check_keys_across_migrations(bed: Bed, format: &str) {
     }
     exporter.terminate().await;
 
-    pipeline
-        .run(&["export", "--again", "wider"])
-        .await
-        .expect(0);
+    pipeline.succeed(&["export", "--again", "wider"]).await;
     let exporter = start_marking(&pipeline, "export");
     wait(&pipeline).await;
     publisher.run("DELETE FROM wider").await;
@@ -137,8 +134,7 @@ async fn check_keys_across_migrations(bed: Bed, format: &str) {
     let expect = |table: &str| (table.to_owned(), (4 + usize::from(table == "wider"), 0));
     let expected = KEY_MIGRATIONS.map(|[table, ..]| expect(table));
     assert_eq!(count_keys(&bed).await, expected.into());
-    exporter.terminate().await;
-    pipeline.terminate().await;
+    pipeline.terminate_with(exporter).await;
 }
 
 #[tokio::test]
@@ -147,6 +143,8 @@ async fn avro_keys_keep_their_bytes_across_migrations_a_restart_and_a_new_copy()
 }
 
 mod long {
+    use walbraid_tests::text::AssertText;
+
     use super::*;
 
     #[tokio::test]
@@ -192,7 +190,7 @@ mod long {
             wait(&pipeline).await;
             process.terminate().await;
             publisher.until_free(&bed.name).await;
-            pipeline.run(&["teardown"]).await.expect(0);
+            pipeline.succeed(&["teardown"]).await;
 
             bed.set_up(config.text("export", "snapshot", "never")).await;
             let lsn = publisher.value("SELECT pg_current_wal_insert_lsn()").await;
@@ -219,15 +217,11 @@ mod long {
             .run(&format!("{create}; INSERT INTO t VALUES (1, 2)"))
             .await;
         let mut config = configure(&bed, "avro");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         for key in ["k", "id", "k"] {
-            pipeline
-                .run(&["export", "--clear-mark", "t"])
-                .await
-                .expect(0);
+            pipeline.succeed(&["export", "--clear-mark", "t"]).await;
             wait(&pipeline).await;
             let change = format!("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY ({key})");
             publisher
@@ -242,17 +236,11 @@ mod long {
         for format in ["json", "avro"] {
             bed.write(config.text("export", "format", format), "walbraid");
             let again = ["export", "--again", "t", "--yes"];
-            pipeline.run(&again).await.expect(0);
+            pipeline.succeed(&again).await;
             let exporter = start_marking(&pipeline, "export");
             let report = wait(&pipeline).await;
-            assert!(
-                report.contains("export.format") && report.contains("at offset"),
-                "{report}"
-            );
-            pipeline
-                .run(&["export", "--clear-mark", "t"])
-                .await
-                .expect(0);
+            report.assert_has(&["export.format", "at offset"]);
+            pipeline.succeed(&["export", "--clear-mark", "t"]).await;
             assert!(!wait(&pipeline).await.contains("export.format"));
             exporter.terminate().await;
         }
@@ -282,7 +270,7 @@ mod long {
         let mut config = configure(&bed, "json");
         config.text("export", "key_columns", "public.named.a");
         let pipeline = bed.set_up(&config).await;
-        let report = pipeline.run(&["check"]).await.expect(0).stdout;
+        let report = pipeline.succeed(&["check"]).await.stdout;
         for (table, _) in tables {
             assert_eq!(
                 report.contains(&format!("public.{table}")),
@@ -326,7 +314,7 @@ mod long {
             let mut pipeline = bed
                 .set_up(config.set("export", "flatten", is_flattened))
                 .await;
-            let report = pipeline.run(&["check"]).await.expect(0).stdout;
+            let report = pipeline.succeed(&["check"]).await.stdout;
             assert!(
                 levels.iter().all(|level| report.contains(level)),
                 "{report}"
@@ -356,8 +344,7 @@ mod long {
                 assert_eq!(now == schemas, migration.is_none(), "{migration:?}");
                 schemas = now;
             }
-            exporter.terminate().await;
-            pipeline.terminate().await;
+            pipeline.terminate_with(exporter).await;
         }
     }
 }

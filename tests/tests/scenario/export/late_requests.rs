@@ -7,7 +7,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::process::Process;
 use walbraid_tests::proxy::{ClientFate, KafkaRequest, Proxy, RequestFilter};
 use walbraid_tests::trouble::ALL;
-use walbraid_tests::wait::{PATIENCE, moment};
+use walbraid_tests::wait::{PATIENCE, eventually, moment};
 
 use super::outbox::{OUTBOX, read_outbox, with_outbox};
 use super::{TABLE, alone, events, read_marks, wait};
@@ -61,9 +61,7 @@ async fn write_during(bed: &Bed, faults: impl Future<Output = ()>) -> u64 {
 async fn assert_exported_once(bed: &Bed, pipeline: &Pipeline, count: u64) {
     pipeline.catch_up().await;
     // This commit waits for the markers of the one before.
-    bed.publisher()
-        .await
-        .run("CREATE TEMP TABLE unpublished ()")
+    bed.run_on_publisher("CREATE TEMP TABLE unpublished ()")
         .await;
     pipeline.catch_up().await;
     let exported = events(bed, "t").await;
@@ -78,10 +76,7 @@ async fn assert_exported_once(bed: &Bed, pipeline: &Pipeline, count: u64) {
 #[tokio::test]
 async fn a_late_commit_does_not_end_the_next_transaction() {
     let bed = Bed::new().await;
-    bed.publisher()
-        .await
-        .run(&format!("{TABLE}; {OUTBOX}"))
-        .await;
+    bed.run_on_publisher(&format!("{TABLE}; {OUTBOX}")).await;
     let mut config = with_outbox(alone(&bed), &bed);
     let mut pipeline = bed
         .set_up(config.set("export", "commit_interval_ms", 2_000))
@@ -99,8 +94,7 @@ async fn a_late_commit_does_not_end_the_next_transaction() {
     };
     let count = write_during(&bed, faults).await;
     assert_exported_once(&bed, &pipeline, count).await;
-    exporter.terminate().await;
-    pipeline.terminate().await;
+    pipeline.terminate_with(exporter).await;
 }
 
 mod long {
@@ -157,8 +151,8 @@ mod long {
             // The traps are set meanwhile.
             moment(Duration::from_millis(50)).await;
             history.await;
-            until("every kind of request was late", PATIENCE, async || {
-                (proxy.list_requests() == *delayed.borrow()).then_some(())
+            eventually("every kind of request was late", async || {
+                proxy.list_requests() == *delayed.borrow()
             })
             .await;
         };
@@ -235,10 +229,7 @@ mod long {
     #[tokio::test]
     async fn exporters_outlast_a_broker_that_freezes_for_longer_than_their_sessions() {
         let bed = Bed::on(Stack::exclusive().await).await.bare();
-        bed.publisher()
-            .await
-            .run(&format!("{TABLE}; {OUTBOX}"))
-            .await;
+        bed.run_on_publisher(&format!("{TABLE}; {OUTBOX}")).await;
         let pipeline = bed.set_up(&with_outbox(alone(&bed), &bed)).await;
         let processes = ["produce", "export", "export"].map(|command| {
             let mut process = Process::start(&pipeline.config, &[command]);
@@ -301,21 +292,19 @@ mod long {
     #[tokio::test]
     async fn wait_ignores_the_previous_exporters_error_during_a_slow_start() {
         let bed = Bed::new().await.bare();
-        bed.publisher().await.run(TABLE).await;
+        bed.run_on_publisher(TABLE).await;
         let mut config = alone(&bed);
         let mut pipeline = bed.set_up(config.text("export", "snapshot", "never")).await;
         pipeline.start_producer();
         pipeline
-            .run(&["export", "--set=export.start_lsn=0/1"])
-            .await
-            .stops(2);
+            .fail(2, &["export", "--set=export.start_lsn=0/1"])
+            .await;
         let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
         let opening = RequestFilter::Kafka(name_request("export", INIT_PRODUCER_ID));
         let _traps =
             [opening.clone(), opening].map(|one| proxy.hold_request(one, ClientFate::Timeout));
         let exporter = start_behind(&proxy, &pipeline, "export");
         wait(&pipeline).await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

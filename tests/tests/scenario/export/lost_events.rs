@@ -6,8 +6,9 @@ mod long {
     use serde_json::json;
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::text::AssertText;
     use walbraid_tests::trouble::ALL;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::export::outbox::{OUTBOX, with_outbox};
     use crate::export::{alone, read_marks, start_marking, topic, wait};
@@ -50,10 +51,10 @@ mod long {
     }
 
     async fn await_marks(pipeline: &Pipeline, tables: &str, reason: &str) {
-        until(&format!("{tables} are marked"), PATIENCE, async || {
+        eventually(&format!("{tables} are marked"), async || {
             let marks = read_marks(pipeline).await;
             assert!(marks.values().all(|one| one.contains(reason)), "{marks:?}");
-            marks.keys().eq(tables.split(' ')).then_some(())
+            marks.keys().eq(tables.split(' '))
         })
         .await;
     }
@@ -68,13 +69,12 @@ mod long {
         let mut bed = Bed::new().await.bare();
         bed.topic.kafka = kafka.service.address("plain").to_owned();
         let tables = TABLES.map(|name| format!("CREATE TABLE {name} (id serial PRIMARY KEY);"));
-        bed.publisher().await.run(&(tables.concat() + OUTBOX)).await;
+        bed.run_on_publisher(&(tables.concat() + OUTBOX)).await;
         let mut config = with_outbox(alone(&bed), &bed);
         let mut pipeline = bed
             .set_up(config.set("export", "transaction_metadata", true))
             .await;
-        pipeline.start_producer();
-        pipeline.producer().expect(&ALL);
+        pipeline.spawn_producer().expect(&ALL);
         let exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         write_events(&bed, &pipeline, &TABLES).await;
@@ -103,22 +103,15 @@ mod long {
         write_events(&bed, &pipeline, &["busy", "intact", "refilled"]).await;
         let marked = "busy idle messages outbox refilled transactions";
         await_marks(&pipeline, marked, "has lost events").await;
-        let report = pipeline.run(&["check"]).await.expect(4).stdout;
-        assert!(
-            report.contains(&format!("elections: {}", intact.name)),
-            "{report}"
-        );
-        pipeline
-            .run(&["export", "--clear-mark", "*.*"])
-            .await
-            .expect(0);
+        let report = pipeline.exit_with(4, &["check"]).await.stdout;
+        report.assert_has(&[&format!("elections: {}", intact.name)]);
+        pipeline.succeed(&["export", "--clear-mark", "*.*"]).await;
         wait(&pipeline).await;
 
         let state = format!("{}.export.{}", bed.topic.name, bed.name);
         lose_records(&kafka, &[state], write_events(&bed, &pipeline, &["busy"])).await;
         write_events(&bed, &pipeline, &TABLES).await;
         await_marks(&pipeline, "busy messages outbox transactions", "repeated").await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

@@ -53,7 +53,7 @@ async fn check_migrations(has_ddl: bool, on_rewrite: &str) {
     }
     let pipeline = bed.set_up(&config).await;
     let mut process = start_marking(&pipeline, "run");
-    process.expect_in_log(event("table_replaced"));
+    process.expect_event("table_replaced");
     wait(&pipeline).await;
     for [_, table, migration] in &cases {
         publisher
@@ -84,7 +84,7 @@ async fn check_migrations(has_ddl: bool, on_rewrite: &str) {
             faults.extend(reader.find_difference(&publisher, table).await);
         }
     }
-    pipeline.run(&repair).await.expect(0);
+    pipeline.succeed(&repair).await;
     wait(&pipeline).await;
     let rewound = reader.follow_rewinds(&pipeline).await;
     assert!(rewound.len() < marks.len() / 2, "{rewound:?}");
@@ -136,7 +136,7 @@ mod long {
     use std::time::Duration;
 
     use walbraid_tests::process::signal_process;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::{eventually, moment};
 
     use super::*;
     use crate::export::reader::assert_adds_up;
@@ -172,10 +172,7 @@ mod long {
         wait(&pipeline).await;
         let count = |name| process.count_in_log(event(name));
         let await_more = async |name, before| {
-            until(name, PATIENCE, async || {
-                (count(name) > before).then_some(())
-            })
-            .await;
+            eventually(name, async || count(name) > before).await;
         };
         let walsender = format!(
             "SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'",

@@ -9,7 +9,6 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::config::Config;
-    use walbraid_tests::log::event;
     use walbraid_tests::process::run;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::service::Service;
@@ -47,7 +46,7 @@ mod long {
         wait(&pipeline).await;
         emit(bed, 1..=5).await;
         wait(&pipeline).await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         let publisher = bed.publisher().await;
         publisher.until_free(&bed.name).await;
         let select = format!(
@@ -56,11 +55,9 @@ mod long {
         );
         let lsn = publisher.value(&select).await;
         pipeline
-            .run(&["wait", "--lsn", &lsn, "--timeout", "55"])
-            .await
-            .expect(0);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+            .succeed(&["wait", "--lsn", &lsn, "--timeout", "55"])
+            .await;
+        pipeline.terminate_with(exporter).await;
         emit(bed, 6..=12).await;
         pipeline
     }
@@ -154,9 +151,8 @@ mod long {
         let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
         topic(&bed, "cut").delete_before(1).await;
 
-        pipeline.run(&["setup"]).await.expect(0);
-        pipeline.start_consumer();
-        pipeline.start_producer();
+        pipeline.succeed(&["setup"]).await;
+        pipeline.start();
         let exporter = start_marking(&pipeline, "export");
         emit(&bed, 13..=13).await;
         wait(&pipeline).await;
@@ -168,8 +164,7 @@ mod long {
             Vec::from_iter(read_marks(&pipeline).await.into_keys()),
             ["cut"]
         );
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
         bed.topic.kafka = former;
     }
 
@@ -182,8 +177,7 @@ mod long {
         assert_eq!(read_outbox(bed).await["a k"], Vec::from_iter(6..=13_u64));
         let marked = Vec::from_iter(read_marks(pipeline).await.into_keys());
         assert_eq!(marked, ["messages", "outbox", "t"]);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
         bed.publisher().await.until_free(&bed.name).await;
     }
 
@@ -199,20 +193,20 @@ mod long {
         let mut pipeline = run_and_drain(&bed, &config, true).await;
         let former = change_cluster(&mut bed, &mut config, address);
         bed.topic.create(2).await;
-        let refused = pipeline.run(&["resync", "--all"]).await.expect(2).stderr;
+        let refused = pipeline.exit_with(2, &["resync", "--all"]).await.stderr;
         assert!(refused.contains("discards the outbox events"), "{refused}");
 
         // Until a producer runs, the subscriber can go back.
         for cluster in [address, former.as_str(), address] {
             change_cluster(&mut bed, &mut config, cluster);
-            let report = pipeline.run(&["setup"]).await.expect(0).stdout;
+            let report = pipeline.succeed(&["setup"]).await.stdout;
             assert!(report.contains("position of the subscriber"), "{report}");
         }
         pipeline.start_consumer();
         assert_continued(&bed, &mut pipeline).await;
         bed.assert_equal().await;
         change_cluster(&mut bed, &mut config, &former);
-        pipeline.run(&["produce"]).await.expect(32);
+        pipeline.exit_with(32, &["produce"]).await;
     }
 
     #[tokio::test]
@@ -222,9 +216,9 @@ mod long {
         let mut config = with_outbox(alone(&bed), &bed);
         let mut pipeline = run_and_drain(&bed, &config, false).await;
         let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         assert_continued(&bed, &mut pipeline).await;
-        pipeline.run(&["teardown"]).await.expect(0);
+        pipeline.succeed(&["teardown"]).await;
         let slots = "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()";
         assert_eq!(bed.publisher().await.value(slots).await, "0");
         bed.topic.kafka = former;
@@ -236,8 +230,7 @@ mod long {
         let exporter = start_marking(pipeline, "export");
         wait(pipeline).await;
         let mark = read_marks(pipeline).await.remove("outbox").unwrap();
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
         mark
     }
 
@@ -248,7 +241,7 @@ mod long {
         let mut pipeline = run_and_drain(&bed, &config, false).await;
         let state = format!("{}.export.{}", bed.topic.name, bed.name);
         name_topic(&bed.topic.kafka, &state).delete().await;
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         let mark = read_outbox_mark(&mut pipeline).await;
         assert!(mark.contains("before this export began"), "{mark}");
     }
@@ -323,17 +316,16 @@ mod long {
             let mut reader = bed.set_up(&second).await;
 
             let former = change_cluster(&mut bed, &mut config, address);
-            pipeline.run(&["setup"]).await.expect(0);
+            pipeline.succeed(&["setup"]).await;
             pipeline.start_producer();
             reader.config = bed.write(second.text("kafka", "bootstrap.servers", address), "reader");
             let exporter = start_marking(&reader, "export");
-            exporter.wait_for_log(event("export_started")).await;
+            exporter.await_event("export_started").await;
             wait(&reader).await;
             let marks = read_marks(&reader).await;
             assert_eq!(Vec::from_iter(marks.keys()), ["messages", "outbox", "t"]);
             assert!(marks["outbox"].contains("stream had moved"), "{marks:?}");
-            exporter.terminate().await;
-            pipeline.terminate().await;
+            pipeline.terminate_with(exporter).await;
             bed.topic.kafka = former;
         }
     }
@@ -351,11 +343,7 @@ mod long {
             .text("export", "topic_prefix", &format!("{}.second", bed.name))
             .remove_section("subscriber");
         let other = Bed::new().await.bare();
-        other
-            .subscriber()
-            .await
-            .run(&format!("{TABLE}; {OUTBOX}"))
-            .await;
+        other.run_on_subscriber(&format!("{TABLE}; {OUTBOX}")).await;
         let mut further = other.config();
         further
             .text("publisher", "url", &bed.publisher_url)
@@ -369,7 +357,7 @@ mod long {
         }
 
         let former = change_cluster(&mut bed, &mut config, address);
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         let file = bed.write(second.text("kafka", "bootstrap.servers", address), "reader");
         let report = run(&file, &["setup"]).await.expect(0).stdout;
         assert!(report.contains("marks its tables"), "{report}");

@@ -66,8 +66,7 @@ async fn teardown_discards_no_event_unasked() {
         (false, emit("a", "k", 1)),
         (true, emit("a", "k", 1)),
     ] {
-        let bed = Bed::new().await.bare();
-        bed.both(OUTBOX).await;
+        let bed = Bed::bare_with(OUTBOX).await;
         let publisher = bed.publisher().await;
         let config = if has_subscriber {
             with_subscriber(&bed)
@@ -76,14 +75,14 @@ async fn teardown_discards_no_event_unasked() {
         };
         let mut pipeline = bed.set_up(&with_outbox(config, &bed)).await;
         publisher.run(&event).await;
-        let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
+        let refusal = pipeline.exit_with(2, &["teardown"]).await.stderr;
         assert!(refusal.contains("slot \""), "{refusal}");
 
         pipeline.start_producer();
         crate::promote::await_topic(&bed).await;
         pipeline.terminate().await;
         publisher.until_free(&bed.name).await;
-        let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
+        let refusal = pipeline.exit_with(2, &["teardown"]).await.stderr;
         assert!(refusal.contains("not exported"), "{refusal}");
 
         let process = start(&pipeline, "run");
@@ -91,7 +90,7 @@ async fn teardown_discards_no_event_unasked() {
         process.terminate().await;
         publisher.until_free(&bed.name).await;
         assert_eq!(read_outbox(&bed).await["a k"], [1]);
-        pipeline.run(&["teardown"]).await.expect(0);
+        pipeline.succeed(&["teardown"]).await;
     }
 }
 
@@ -106,7 +105,7 @@ async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request()
     let mut pipeline = bed
         .set_up(config.text("export", "on_rewrite", "again"))
         .await;
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
     pipeline.start_producer();
     publisher
         .run(&format!(
@@ -120,10 +119,7 @@ async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request()
     let exporter = start(&pipeline, "export");
     wait(&pipeline).await;
     assert_eq!(read_outbox(&bed).await["a k"], [2, 3]);
-    pipeline
-        .run(&["export", "--again", "outbox"])
-        .await
-        .expect(0);
+    pipeline.succeed(&["export", "--again", "outbox"]).await;
     wait(&pipeline).await;
     for sql in [
         "UPDATE outbox SET payload = '9'",
@@ -136,8 +132,7 @@ async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request()
     wait(&pipeline).await;
     assert_eq!(read_outbox(&bed).await["a k"], [2, 3, 1, 4]);
     assert_eq!(read_marks(&pipeline).await, BTreeMap::new());
-    exporter.terminate().await;
-    pipeline.terminate().await;
+    pipeline.terminate_with(exporter).await;
 }
 
 mod long {
@@ -193,8 +188,7 @@ mod long {
             .text("export", "format", "avro")
             .text("export", "outbox_payload", "expanded")
             .text("export", "outbox_key", "field");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         for migration in [
             "aggregatetype SET NOT NULL",
             "aggregateid DROP NOT NULL, ALTER aggregateid SET DEFAULT 1",
@@ -231,8 +225,7 @@ mod long {
         config
             .text("export", "outbox_topic", "{route}")
             .set("export", "outbox_topics_max", 2);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let routes = [
             format!("'{name}.outbox.a_b'"),
             "'secret value'".to_owned(),
@@ -265,7 +258,7 @@ mod long {
         // The second exporter must remember the topics of the first.
         for last in [11, 12] {
             let mut exporter = start(&pipeline, "export");
-            exporter.expect_in_log(event("export_fallback_used"));
+            exporter.expect_event("export_fallback_used");
             publisher
                 .run(&insert(&format!("'{name}.outbox.e'"), last))
                 .await;
@@ -311,15 +304,11 @@ mod long {
             publisher.run(&emit("a", "k", 3)).await;
             wait(&pipeline).await;
             assert_eq!(read_marks(&pipeline).await.len(), 1);
-            pipeline
-                .run(&["export", "--clear-mark", table])
-                .await
-                .expect(0);
+            pipeline.succeed(&["export", "--clear-mark", table]).await;
             wait(&pipeline).await;
             assert_eq!(read_marks(&pipeline).await, BTreeMap::new());
         }
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -337,7 +326,7 @@ mod long {
                 publisher.run(&insert("'a'", number)).await;
                 crate::promote::await_topic(&bed).await;
                 if number == 2 {
-                    pipeline.run(&["export", "--reset"]).await.expect(0);
+                    pipeline.succeed(&["export", "--reset"]).await;
                 }
                 let exporter = start_marking(&pipeline, "export");
                 wait(&pipeline).await;
@@ -353,10 +342,7 @@ mod long {
         let bed = Bed::new().await.bare();
         let create = "PARTITION BY HASH (id);
             CREATE TABLE part PARTITION OF outbox FOR VALUES WITH (MODULUS 1, REMAINDER 0)";
-        bed.publisher()
-            .await
-            .run(&format!("{OUTBOX} {create}"))
-            .await;
+        bed.run_on_publisher(&format!("{OUTBOX} {create}")).await;
         let pipeline = bed.not_set_up(&with_outbox(alone(&bed), &bed));
         let check = pipeline.run(&["check"]).await;
         assert!(
@@ -368,8 +354,7 @@ mod long {
 
     #[tokio::test]
     async fn only_committed_messages_appear_and_the_subscriber_ignores_them() {
-        let bed = Bed::new().await.bare();
-        bed.both(&format!("{OUTBOX}; {TABLE}")).await;
+        let bed = Bed::bare_with(&format!("{OUTBOX}; {TABLE}")).await;
         let publisher = bed.publisher().await;
         let small = format!(
             "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",

@@ -39,7 +39,7 @@ async fn positions_rise_through_large_rows_a_copy_and_a_restart_beside_a_subscri
             bounds.push(position.parse::<u64>().unwrap()..end.parse().unwrap());
         }
         publisher.run("COMMIT").await;
-        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        pipeline.succeed(&["export", "--again", "t"]).await;
         wait(&pipeline).await;
         process.terminate().await;
     }

@@ -64,7 +64,7 @@ impl FoldingReader {
         let rewound = self.rewind(&super::status(pipeline).await);
         for table in &rewound {
             let clear = ["export", "--clear-mark", table];
-            pipeline.run(&clear).await.expect(0);
+            pipeline.succeed(&clear).await;
         }
         rewound
     }

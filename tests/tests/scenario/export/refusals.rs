@@ -6,7 +6,8 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::process::run;
     use walbraid_tests::registry::set_compatibility;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::text::AssertText;
+    use walbraid_tests::wait::{PATIENCE, eventually, until};
 
     use crate::export::{TABLE, alone, events, start, status, topic, wait};
 
@@ -31,12 +32,11 @@ mod long {
 
         topic(&bed, "old").delete().await;
         let exporter = start(&pipeline, "export");
-        until("the table is forgotten", PATIENCE, async || {
-            (status(&pipeline).await["former_tables"] == serde_json::json!([])).then_some(())
+        eventually("the table is forgotten", async || {
+            status(&pipeline).await["former_tables"] == serde_json::json!([])
         })
         .await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -66,25 +66,23 @@ mod long {
 
         let message = pipeline.run(&["export"]).await;
         assert_ne!(message.code, 0);
-        for part in ["public.t", "\"price\"", "export.decimals"] {
-            assert!(message.stderr.contains(part), "{}", message.stderr);
-        }
+        message
+            .stderr
+            .assert_has(&["public.t", "\"price\"", "export.decimals"]);
         assert_eq!(events(&bed, "t").await, ["c 1 null a"]);
         assert_eq!(status(&pipeline).await["state"], "stopped");
         assert!(
             pipeline
-                .run(&["wait", "--timeout", "55"])
+                .fail(4, &["wait", "--timeout", "55"])
                 .await
-                .stops(4)
                 .contains("price")
         );
 
         bed.write(config.text("export", "decimals", "string"), "walbraid");
         assert!(
             pipeline
-                .run(&["export"])
+                .fail(23, &["export"])
                 .await
-                .stops(23)
                 .contains("export.message_bytes_max")
         );
         bed.write(
@@ -98,8 +96,7 @@ mod long {
             ["c 1 null a", "c 2 NAN b", "c 3 null"]
         );
         assert_eq!(status(&pipeline).await["state"], "running");
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -118,20 +115,18 @@ mod long {
         let (registry, topic) = (&bed.stack.addresses.registry_url, topic(&bed, "t"));
         let subject = format!("{}-value", topic.name);
         set_compatibility(registry, &subject, "BACKWARD_TRANSITIVE").await;
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         publisher
             .run("ALTER TABLE t ALTER v TYPE bool USING true; INSERT INTO t VALUES (2)")
             .await;
         let message = exporter.stops(25).await;
-        for part in ["column \"v\"", "walbraid export --accept-schema public.t"] {
-            assert!(message.contains(part), "{message}");
-        }
+        message.assert_has(&["column \"v\"", "walbraid export --accept-schema public.t"]);
 
         let accept = async |table| pipeline.run(&["export", "--accept-schema", table]).await;
         accept("public.other").await.expect(2);
         accept("public.t").await.expect(0);
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         publisher
             .run("ALTER TABLE t ADD w int; INSERT INTO t VALUES (3)")
             .await;
@@ -163,16 +158,10 @@ mod long {
             .await;
         let mut config = alone(&bed);
         let mut pipeline = bed.not_set_up(&config);
-        assert!(
-            pipeline
-                .run(&["setup"])
-                .await
-                .stops(21)
-                .contains("collides")
-        );
-        pipeline.run(&["check"]).await.expect(21);
+        assert!(pipeline.fail(21, &["setup"]).await.contains("collides"));
+        pipeline.exit_with(21, &["check"]).await;
         bed.write(config.text("export", "exclude_tables", "a_b"), "walbraid");
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
 
         let plain = bed.write(alone(&bed).remove_section("export"), "plain");
         let producer = walbraid_tests::process::Process::start(&plain, &["produce"]);
@@ -188,8 +177,7 @@ mod long {
         let exporter = start(&pipeline, "export");
         wait(&pipeline).await;
         assert_eq!(events(&bed, "t").await, ["r 1 a"]);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     async fn list_marks(pipeline: &Pipeline) -> Vec<String> {
@@ -226,8 +214,8 @@ mod long {
         let pipeline = bed.set_up(&alone(&bed)).await;
         let mut process = start(&pipeline, "run");
         process
-            .expect_in_log(event("export_incomplete"))
-            .expect_in_log(event("retry_started"));
+            .expect_event("export_incomplete")
+            .expect_event("retry_started");
         wait(&pipeline).await;
         publisher
             .run(
@@ -244,10 +232,7 @@ mod long {
         publisher.run("CREATE TABLE old_name AS SELECT 1 id").await;
         let deleted = topic(&bed, "deleted");
         deleted.delete().await;
-        until("it is gone", PATIENCE, async || {
-            (!deleted.exists().await).then_some(())
-        })
-        .await;
+        eventually("it is gone", async || !deleted.exists().await).await;
         deleted.create(1).await;
         process
             .wait_for_log(event("export_incomplete").with("its topic was deleted"))
@@ -261,10 +246,7 @@ mod long {
             "old_name: its topic has events of an earlier export or table",
         ];
         assert_eq!(list_marks(&pipeline).await, expected);
-        pipeline
-            .run(&["export", "--again", "deleted"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["export", "--again", "deleted"]).await;
         wait(&pipeline).await;
         assert_eq!(events(&bed, "deleted").await, ["r 1 2"]);
         // The new topic cannot show the keys that readers got from the deleted one.
@@ -287,9 +269,8 @@ mod long {
             .await;
         assert!(
             pipeline
-                .run(&["check"])
+                .succeed(&["check"])
                 .await
-                .expect(0)
                 .stdout
                 .contains("matches nothing")
         );
@@ -300,19 +281,18 @@ mod long {
         state.name = format!("{}.export.{}", state.name, bed.name);
         state.delete().await;
         publisher.run("DELETE FROM t").await;
-        exporter.expect_in_log(event("retry_started"));
+        exporter.expect_event("retry_started");
         assert_eq!(exporter.end_within(3 * PATIENCE).await, 20);
         exporter.expect_in_log("does not exist");
 
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         assert!(
             wait(&pipeline)
                 .await
                 .contains("events of an earlier export")
         );
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -337,18 +317,16 @@ mod long {
         bed.topic.delete_before(end).await;
         assert!(
             pipeline
-                .run(&["export"])
+                .fail(34, &["export"])
                 .await
-                .stops(34)
                 .contains("export --reset")
         );
 
-        pipeline.run(&["export", "--reset"]).await.expect(0);
+        pipeline.succeed(&["export", "--reset"]).await;
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         assert!(wait(&pipeline).await.contains("the export was reset"));
         assert_eq!(events(&bed, "t").await, ["r 1 a", "r 2 a", "r 3 b"]);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

@@ -66,7 +66,7 @@ mod long {
         config.text("kafka", "bootstrap.servers", &proxy.address());
         let pipeline = bed.set_up(&config).await;
         let mut process = start(&pipeline, "run");
-        process.expect_in_log(event("retry_started"));
+        process.expect_event("retry_started");
         wait(&pipeline).await;
 
         // The broker does not know the changed name. Each row needs a batch of its own.
@@ -83,7 +83,7 @@ mod long {
         let retry = event("retry_started").with("without an offset");
         assert_eq!(process.count_in_log(retry), 1);
         // The aborted events do not mark the table.
-        pipeline.run(&["check"]).await.expect(0);
+        pipeline.succeed(&["check"]).await;
         process.terminate().await;
     }
 }

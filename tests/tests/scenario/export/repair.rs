@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::wait::moment;
 
 use super::reader::{FoldingReader, assert_adds_up};
 use super::{TABLE, alone, events, read_marks, start_marking, topic, wait};
 
 async fn repair_all(pipeline: &Pipeline) {
-    pipeline.run(&["export", "--again", "*"]).await.expect(0);
+    pipeline.succeed(&["export", "--again", "*"]).await;
     wait(pipeline).await;
 }
 
@@ -39,9 +40,8 @@ async fn a_repair_deletes_only_the_keys_that_the_table_lacks() {
     assert_eq!(read_marks(&pipeline).await.len(), 3);
     let earlier = events(&bed, "t").await.len();
     pipeline
-        .run(&["export", "--again", "t", "wide", "part_a"])
-        .await
-        .expect(0);
+        .succeed(&["export", "--again", "t", "wide", "part_a"])
+        .await;
     wait(&pipeline).await;
     assert_eq!(
         events(&bed, "t").await[earlier..],
@@ -91,13 +91,11 @@ async fn a_rewind_neither_loses_nor_doubles_the_rows_that_are_written_meanwhile(
     let steps = async {
         repair_all(&pipeline).await;
         let report = pipeline.run(&["status"]).await.stdout;
-        for cause in [
+        report.assert_has(&[
             "has no key",
             "retention has removed",
             "another form or partition",
-        ] {
-            assert!(report.contains(cause), "{report}");
-        }
+        ]);
         assert_eq!(reader.follow_rewinds(&pipeline).await, TABLES);
     };
     tokio::select! { () = writing => {}, () = steps => {} }
@@ -105,10 +103,7 @@ async fn a_rewind_neither_loses_nor_doubles_the_rows_that_are_written_meanwhile(
     // The next repair needs only the events since the rewind.
     publisher.run("TRUNCATE t, grown").await;
     wait(&pipeline).await;
-    pipeline
-        .run(&["export", "--again", "t", "grown"])
-        .await
-        .expect(0);
+    pipeline.succeed(&["export", "--again", "t", "grown"]).await;
     wait(&pipeline).await;
     assert_eq!(read_marks(&pipeline).await, [].into());
     reader.read().await;

@@ -51,7 +51,7 @@ mod long {
         let mut running = Vec::new();
         for (bed, id) in beds.iter().zip([1, 2]) {
             let rows = format!("{TABLE}; INSERT INTO t VALUES ({id}, 'a'), ({id}0, 'a')");
-            bed.publisher().await.run(&rows).await;
+            bed.run_on_publisher(&rows).await;
             let mut config = alone(bed);
             config
                 .set("export", "flatten", true)
@@ -67,12 +67,9 @@ mod long {
             running.push((pipeline, process));
         }
         let pipeline = &running[0].0;
-        beds[0].publisher().await.run("TRUNCATE t").await;
+        beds[0].run_on_publisher("TRUNCATE t").await;
         wait(pipeline).await;
-        pipeline
-            .run(&["export", "--again", "t", "--yes"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["export", "--again", "t", "--yes"]).await;
         wait(pipeline).await;
         let reader = walbraid_tests::committed::CommittedReader::open(&topic);
         let deleted = reader.read(Vec::new(), |ids, record| {

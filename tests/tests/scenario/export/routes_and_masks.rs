@@ -2,7 +2,6 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
-    use walbraid_tests::log::event;
     use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::debezium::topics::EventTopics;
@@ -26,7 +25,7 @@ mod long {
             &format!("t_*={}.all", bed.name),
         );
         let pipeline = bed.set_up(&config).await;
-        pipeline.run(&["check"]).await.expect(0);
+        pipeline.succeed(&["check"]).await;
         let process = start_marking(&pipeline, "run");
         wait(&pipeline).await;
         publisher.run(&create("t_c")).await;
@@ -68,10 +67,7 @@ mod long {
         publisher.run("DROP TABLE t_b").await;
         wait(&pipeline).await;
         assert!(read_marks(&pipeline).await["t_b"].contains("shared topic"));
-        pipeline
-            .run(&["export", "--clear-mark", "t_b"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["export", "--clear-mark", "t_b"]).await;
         wait(&pipeline).await;
         assert!(!read_marks(&pipeline).await.contains_key("t_b"));
         process.terminate().await;
@@ -93,8 +89,7 @@ mod long {
         let mut pipeline = bed
             .set_up(config.text("export", "mask_columns", patterns[0]))
             .await;
-        pipeline.start_producer();
-        pipeline.producer().expect_in_log(event("table_replaced"));
+        pipeline.spawn_producer().expect_event("table_replaced");
         for (sql, pattern) in [
             (
                 "ALTER TABLE t RENAME v TO w; INSERT INTO t VALUES (1, 'secret')",
@@ -109,7 +104,7 @@ mod long {
             let mut exporter = start_marking(&pipeline, "export");
             wait(&pipeline).await;
             publisher.run(sql).await;
-            exporter.expect_in_log(event("export_stopped"));
+            exporter.expect_event("export_stopped");
             assert!(exporter.stops(26).await.contains("without a mask"));
             patterns.push(pattern);
             bed.write(
@@ -122,14 +117,14 @@ mod long {
         publisher
             .run("ALTER TABLE e RENAME pw TO pw_old; INSERT INTO e VALUES (1, 'secret')")
             .await;
-        exporter.expect_in_log(event("export_stopped"));
+        exporter.expect_event("export_stopped");
         assert!(exporter.stops(26).await.contains("export.exclude_columns"));
         bed.write(
             config.text("export", "exclude_columns", "public.e.pw*"),
             "walbraid",
         );
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         wait(&pipeline).await;
         let events = topics.read().await;
         assert!(
@@ -142,8 +137,7 @@ mod long {
                 .iter()
                 .all(|one| !one.value.to_string().contains("secret"))
         );
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -160,8 +154,7 @@ mod long {
             .text("publisher", "publication", "roots")
             .text("export", "snapshot", "never")
             .text("export", "exclude_columns", "public.t.v");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let exporter = start(&pipeline, "export");
         wait(&pipeline).await;
         exporter.terminate().await;
@@ -182,8 +175,7 @@ mod long {
         let exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         assert_eq!(crate::export::events(&bed, "t").await, ["c 1"]);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -195,8 +187,7 @@ mod long {
                       INSERT INTO users VALUES (1, 'secret', 'clear')";
         publisher.run(create).await;
         let mut config = alone(&bed);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         for pattern in ["public.user.card", "app.users.card", "users.card", "card"] {
             config.text("export", "mask_columns", &format!("{pattern}=3"));
             bed.write(&config, "walbraid");
@@ -223,8 +214,7 @@ mod long {
             rows,
             [serde_json::json!({"id": 1, "card": "***", "note": "clear"})]
         );
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -259,8 +249,7 @@ mod long {
             "hash_columns",
             r#"["public.*.email", "public.*.Email"]"#,
         );
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         let later = r#"ALTER TABLE u ADD "EMAIL" text; UPDATE u SET "EMAIL" = 'secret'"#;
@@ -274,7 +263,7 @@ mod long {
         });
         let hashes = Vec::from_iter(hashes);
         assert_eq!(hashes, [hashes[0]; 2]);
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
     }
 
     #[tokio::test]
@@ -302,15 +291,14 @@ mod long {
         assert!(refused.run(&["setup"]).await.stops(26).contains("\"w\""));
 
         config.text("export", "exclude_columns", "public.t.w");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         let later = format!("{}; INSERT INTO t VALUES (2, 'Secret')", add("x"));
         publisher.run(&later).await;
         assert!(exporter.stops(26).await.contains("\"x\""));
         assert_eq!(crate::export::events(&bed, "t").await, ["r 1 *"]);
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
     }
 
     #[tokio::test]
@@ -324,8 +312,7 @@ mod long {
         publisher.run(&create).await;
         let mut config = alone(&bed);
         config.text("export", "mask_columns", "public.t.v=1");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let mut exporter = start_marking(&pipeline, "export");
         wait(&pipeline).await;
         // Each is one transaction, so the producer reads its row after the drop.
@@ -337,7 +324,7 @@ mod long {
         publisher.run(generated).await;
         assert!(exporter.stops(26).await.contains("may be generated"));
         assert_eq!(crate::export::events(&bed, "t").await, ["c 1 * 7"]);
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
     }
 
     #[tokio::test]
@@ -353,15 +340,14 @@ mod long {
                 .text("export", "hash_columns", "public.t.email*")
                 .text("export", "hash_salt", "salt")
                 .text("export", "include_columns", "public.*.v");
-            let mut pipeline = bed.set_up(&config).await;
-            pipeline.start_producer();
+            let mut pipeline = bed.produce_with(&config).await;
             let mut exporter = start_marking(&pipeline, "export");
             wait(&pipeline).await;
             let table = if rename.ends_with('u') { "u" } else { "t" };
             let change = format!("ALTER TABLE t {rename}; UPDATE {table} SET v = 2");
             publisher.run(&change).await;
             assert!(exporter.stops(26).await.contains("without a mask"));
-            pipeline.producer.take().unwrap().kill().await;
+            pipeline.kill_producer().await;
         }
     }
 
@@ -391,7 +377,7 @@ mod long {
             wait(&pipeline).await;
             publisher.run(sql).await;
             assert!(exporter.stops(26).await.contains(expected), "{sql}");
-            pipeline.producer.take().unwrap().kill().await;
+            pipeline.kill_producer().await;
         }
     }
 }

@@ -4,7 +4,7 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, await_listener};
 use walbraid_tests::topic::Topic;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 use crate::export::{TABLE, await_state, events, start, status, wait, with_subscriber};
 
@@ -33,13 +33,13 @@ pub(super) async fn read_gauge(process: &Process, name: &str) -> i64 {
 #[tokio::test]
 async fn an_error_of_the_export_leaves_replication_running_and_can_be_waited_for() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(TABLE).await;
     let mut config = with_subscriber(&bed);
     config.text("metrics", "listen", "127.0.0.1:0");
     let pipeline = bed.set_up(&config).await;
     let mut process = start(&pipeline, "run");
-    process.expect_in_log(event("export_stopped"));
+    process.expect_event("export_stopped");
     wait(&pipeline).await;
 
     let foreign = name_topic(&bed, format!("{}_public_t", bed.name));
@@ -49,25 +49,21 @@ async fn an_error_of_the_export_leaves_replication_running_and_can_be_waited_for
     let stopped = || event("export_stopped").with(&collision);
     process.wait_for_log(stopped()).await;
     publisher.run("INSERT INTO t VALUES (2, 'b')").await;
-    until("the subscriber has both rows", PATIENCE, async || {
-        let has_both = subscriber.holds("SELECT count(*) = 2 FROM t").await;
-        has_both.then_some(())
-    })
-    .await;
+    subscriber.await_true("SELECT count(*) = 2 FROM t").await;
     assert_eq!(fetch(&process, "health").await, "ok\n");
     assert_eq!(read_gauge(&process, "stopped").await, 1);
     assert_eq!(read_gauge(&process, "active").await, 0);
     assert_eq!(status(&pipeline).await["state"], "stopped");
-    pipeline.run(&["status", "--check"]).await.expect(4);
+    pipeline.exit_with(4, &["status", "--check"]).await;
 
     let waiting = bed.write(config.text("export", "on_error", "wait"), "waiting");
     let mut exporter = Process::start(&waiting, &["export"]);
-    exporter.expect_in_log(event("export_stopped"));
+    exporter.expect_event("export_stopped");
     exporter.wait_for_log(stopped()).await;
     let attempts = exporter.count_in_log(event("export_started"));
-    until("it has tried twice more", PATIENCE, async || {
+    eventually("it has tried twice more", async || {
         assert_eq!(read_gauge(&exporter, "active").await, 0);
-        (exporter.count_in_log(event("export_started")) >= attempts + 2).then_some(())
+        exporter.count_in_log(event("export_started")) >= attempts + 2
     })
     .await;
     let waiting = status(&pipeline).await;
@@ -75,7 +71,7 @@ async fn an_error_of_the_export_leaves_replication_running_and_can_be_waited_for
     assert_eq!(waiting["stop"]["is_waiting"], true);
 
     foreign.delete().await;
-    exporter.wait_for_log(event("export_resumed")).await;
+    exporter.await_event("export_resumed").await;
     wait(&pipeline).await;
     assert_eq!(events(&bed, "t").await, ["c 1 a", "c 2 b"]);
     await_state(&pipeline, "running").await;
@@ -91,6 +87,7 @@ mod long {
     use walbraid_tests::front::Front;
     use walbraid_tests::process::run;
     use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::text::AssertText;
 
     use super::*;
     use crate::export::{MARKED, alone, topic};
@@ -101,7 +98,7 @@ mod long {
 
     async fn create_table(bed: &Bed) {
         let statements = format!("{TABLE}; INSERT INTO t VALUES (1, 'a')");
-        bed.publisher().await.run(&statements).await;
+        bed.run_on_publisher(&statements).await;
     }
 
     #[tokio::test]
@@ -110,33 +107,27 @@ mod long {
         create_table(&bed).await;
         let pipeline = bed.not_set_up(alone(&bed).text("export", "on_error", "wait"));
         let assert_refused = async |text: &str| {
-            let message = pipeline.run(&["setup"]).await.stops(21);
+            let message = pipeline.fail(21, &["setup"]).await;
             assert!(message.contains(text), "{message}");
-            let report = pipeline.run(&["check"]).await.expect(21).stdout;
+            let report = pipeline.exit_with(21, &["check"]).await.stdout;
             assert!(report.contains(text), "{report}");
         };
         let foreign = name_topic(&bed, format!("{}.public_t", bed.name));
         foreign.create(1).await;
-        until("it exists", PATIENCE, async || {
-            foreign.exists().await.then_some(())
-        })
-        .await;
+        eventually("it exists", async || foreign.exists().await).await;
         assert_refused("collides with topic").await;
         foreign.delete().await;
 
         let state = name_state_topic(&bed);
         state.create(1).await;
-        until("it exists", PATIENCE, async || {
-            state.exists().await.then_some(())
-        })
-        .await;
+        eventually("it exists", async || state.exists().await).await;
         assert_refused("is not compacted").await;
         state.delete().await;
 
         // The exporter notices a later change, and continues once that is undone.
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         let mut process = start(&pipeline, "run");
-        process.expect_in_log(event("export_stopped"));
+        process.expect_event("export_stopped");
         wait(&pipeline).await;
         state.configure("cleanup.policy", "compact,delete").await;
         let refusal = event("export_stopped").with("also deletes old records");
@@ -168,7 +159,7 @@ mod long {
 
         let pipeline = bed.set_up(&alone(&bed)).await;
         let mut process = start(&pipeline, "run");
-        process.expect_in_log(event("export_incomplete"));
+        process.expect_event("export_incomplete");
         let warnings = wait(&pipeline).await;
         assert_eq!(warnings.matches(MARKED).count(), 1, "{warnings}");
         assert!(warnings.contains("public.used"), "{warnings}");
@@ -193,7 +184,7 @@ mod long {
         pipeline.start_producer();
         let proxied = bed.write(config.text("registry", "url", &front.url), "proxied");
         let mut exporter = Process::start(&proxied, &["export"]);
-        exporter.expect_in_log(event("retry_started"));
+        exporter.expect_event("retry_started");
         wait(&pipeline).await;
         // The exporter compares a schema only after a commit.
         let write_until_refused = async || {
@@ -229,13 +220,12 @@ mod long {
 
         front.answer("GET", "/schemas/ids/", 404, unknown.to_owned());
         write_until_refused().await;
-        exporter.expect_in_log(event("export_incomplete"));
+        exporter.expect_event("export_incomplete");
         let mark = event("export_incomplete").with("registry lost");
         exporter.wait_for_log(mark).await;
         front.pass();
         assert!(is_marked().await);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -244,22 +234,18 @@ mod long {
         create_table(&bed).await;
         let mut config = alone(&bed);
         config.set("kafka", "session.timeout.ms", 240_000);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let exporter = start(&pipeline, "export");
         wait(&pipeline).await;
         exporter.pause();
-        let publisher = bed.publisher().await;
-        publisher.run("INSERT INTO t VALUES (2, 'b')").await;
+        bed.run_on_publisher("INSERT INTO t VALUES (2, 'b')").await;
         await_state(&pipeline, "stalled").await;
-        let report = pipeline.run(&["status"]).await.expect(0).stdout;
-        assert!(report.contains("is not healthy"), "{report}");
-        assert!(report.contains("has made no progress"), "{report}");
+        let report = pipeline.succeed(&["status"]).await.stdout;
+        report.assert_has(&["is not healthy", "has made no progress"]);
         exporter.resume();
         wait(&pipeline).await;
         await_state(&pipeline, "running").await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -287,7 +273,7 @@ mod long {
         let record = BaseRecord::<str, str>::to(&state.name).key("progress");
         killed.send(record).unwrap();
         killed.flush(PATIENCE).unwrap();
-        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        pipeline.succeed(&["export", "--again", "t"]).await;
         let early = pipeline
             .run(&["wait", "--lsn", lsn, "--timeout", "5"])
             .await;
@@ -295,10 +281,9 @@ mod long {
 
         let exporter = start(&pipeline, "export");
         let command = ["wait", "--lsn", lsn, "--timeout", "55"];
-        pipeline.run(&command).await.expect(0);
+        pipeline.succeed(&command).await;
         assert_eq!(events(&bed, "t").await, ["r 1 a", "r 1 a"]);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -309,8 +294,7 @@ mod long {
         config.set("export", "transaction_metadata", true);
         config.text("export", "topic_prefix", "alice");
         kafka.configure(&mut config, "admin");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let main = &bed.topic.name;
         let mut state = name_topic(&bed, format!("{main}.export.alice"));
         for (resource, name, operations) in [
@@ -338,7 +322,7 @@ mod long {
         let exporter = Process::start(&alice, &["export"]);
         run(&alice, &["wait", "--timeout", "55"]).await.expect(0);
         run(&alice, &["export", "--again", "t"]).await.expect(0);
-        bed.publisher().await.run("UPDATE t SET v = 'b'").await;
+        bed.run_on_publisher("UPDATE t SET v = 'b'").await;
         run(&alice, &["wait", "--timeout", "55"]).await.expect(0);
         run(&alice, &["status", "--check"]).await.expect(0);
         exporter.terminate().await;
@@ -354,8 +338,7 @@ mod long {
             .expect_in_log(mark.clone())
             .wait_for_log(mark)
             .await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -368,11 +351,9 @@ mod long {
         let mut config = alone(&bed);
         kafka.configure(&mut config, "admin");
         let report = bed.not_set_up(&config).run(&["check"]).await.expect(2);
-        for text in [
+        report.stdout.assert_has(&[
             "cannot create its transaction log",
             "transaction.state.log.replication.factor",
-        ] {
-            assert!(report.stdout.contains(text), "{}", report.stdout);
-        }
+        ]);
     }
 }

@@ -131,9 +131,8 @@ mod long {
 
     #[tokio::test]
     async fn whole_rows_end_the_placeholders_of_a_running_stream_and_keep_its_keys() {
-        let bed = Bed::new().await.bare();
-        bed.both(KEYED_TABLES).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed = Bed::bare_with(KEYED_TABLES).await;
+        let (publisher, subscriber) = bed.sessions().await;
         let body = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 500) i)";
         let mut config = with_subscriber(&bed);
         config
@@ -151,7 +150,7 @@ mod long {
         publisher.run(update).await;
         wait(&pipeline).await;
         assert_eq!(read_gauge(&process, "placeholders_total").await, 2);
-        let report = pipeline.run(&["check"]).await.expect(0).stdout;
+        let report = pipeline.succeed(&["check"]).await.stdout;
         assert_has(
             &report,
             &["placeholders in 2 exported tables: public.indexed, public.keyed"],
@@ -161,8 +160,8 @@ mod long {
         let report = pipeline.run(&["check", whole]).await;
         assert_ne!(report.code, 0);
         assert_has(&report.stdout, &["FULL is missing on 2 exported tables"]);
-        pipeline.run(&["setup", whole]).await.expect(0);
-        let report = pipeline.run(&["check", whole]).await.expect(0).stdout;
+        pipeline.succeed(&["setup", whole]).await;
+        let report = pipeline.succeed(&["check", whole]).await.stdout;
         assert!(!report.contains("does not follow"), "{report}");
         publisher.run(update).await;
         wait(&pipeline).await;

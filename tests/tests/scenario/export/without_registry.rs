@@ -7,7 +7,7 @@ mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::process::Process;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::export::reader::assert_adds_up;
     use crate::export::{TABLE, alone, events, read_marks, start, topic, wait};
@@ -38,8 +38,7 @@ mod long {
             .set("publisher", "two_phase", true)
             .set("kafka", "partitions", 2)
             .text("lanes", "key", "id");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let exporter = start(&pipeline, "export");
         wait(&pipeline).await;
         for sql in [
@@ -77,8 +76,7 @@ mod long {
         );
         assert_eq!(events(&bed, "u").await, ["c 1", "c 2"]);
         assert!(read_marks(&pipeline).await.is_empty());
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -119,9 +117,9 @@ mod long {
         let producer = Process::start(&with, &["produce"]);
         let mut exporter = Process::start(&without, &["export"]);
         // Only a change after the table's copy needs the facts.
-        until("the exporter stops", PATIENCE, async || {
+        eventually("the exporter stops", async || {
             publisher.run("INSERT INTO t SELECT count(*) FROM t").await;
-            (!exporter.is_running()).then_some(())
+            !exporter.is_running()
         })
         .await;
         let error = exporter.stops(25).await;

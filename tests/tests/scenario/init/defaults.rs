@@ -5,9 +5,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::clients::Client;
-use walbraid_tests::log::event;
 use walbraid_tests::process::{Outcome, Process};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 use walbraid_tests::workspace::{root, walbraid};
 
 use crate::backups::bed_for;
@@ -211,9 +210,7 @@ async fn an_administrator_who_is_no_superuser_creates_the_owners() {
 async fn teardown_removes_the_publication_that_a_refused_setup_has_left() {
     let (bed, programs) = (Bed::new().await.bare(), Client::find("pg_dump").await);
     let shell = PlainShell::open(&bed, &programs).await;
-    bed.subscriber()
-        .await
-        .run("CREATE TABLE visit AS SELECT 1 AS customer")
+    bed.run_on_subscriber("CREATE TABLE visit AS SELECT 1 AS customer")
         .await;
     let refusal = shell.run("walbraid setup").await.expect(2).stderr;
     assert_has(&refusal, &["already has rows", "publication remains"]);
@@ -224,7 +221,7 @@ async fn teardown_removes_the_publication_that_a_refused_setup_has_left() {
 #[tokio::test]
 async fn setup_refuses_a_stream_that_could_not_apply_its_first_change() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher
         .run("CREATE TABLE t (id int PRIMARY KEY, v text)")
         .await;
@@ -240,11 +237,11 @@ async fn setup_refuses_a_stream_that_could_not_apply_its_first_change() {
         subscriber
             .run(&format!("DROP TABLE IF EXISTS t; CREATE {table}"))
             .await;
-        assert_has(&pipeline.run(&["setup"]).await.stops(26), &[expected]);
+        assert_has(&pipeline.fail(26, &["setup"]).await, &[expected]);
         assert!(!bed.topic.exists().await);
     }
     subscriber.run("ALTER TABLE t SET LOGGED").await;
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
 
     subscriber
         .run(&format!("CREATE PUBLICATION {PUBLICATION} FOR TABLE t"))
@@ -258,8 +255,7 @@ async fn setup_refuses_a_stream_that_could_not_apply_its_first_change() {
 }
 
 async fn read_status(pipeline: &Pipeline) -> Value {
-    let status = pipeline.run(&["status", "--json"]).await.expect(0);
-    status.stdout.parse().unwrap()
+    pipeline.succeed(&["status", "--json"]).await.json()
 }
 
 async fn list_marks(bed: &Bed) -> String {
@@ -270,66 +266,54 @@ async fn list_marks(bed: &Bed) -> String {
 
 #[tokio::test]
 async fn rows_that_walbraid_has_not_copied_are_unverified_until_they_are_compared() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE equal (id int PRIMARY KEY); INSERT INTO equal VALUES (1);
          CREATE TABLE large (id int PRIMARY KEY); INSERT INTO large SELECT generate_series(1, 1e5);
          CREATE TABLE changed (id int PRIMARY KEY, v text); INSERT INTO changed VALUES (1, 'a')",
     )
     .await;
-    bed.subscriber()
-        .await
-        .run("UPDATE changed SET v = 'b'")
-        .await;
+    bed.run_on_subscriber("UPDATE changed SET v = 'b'").await;
     let mut config = bed.config();
     config.set("consumer", "scrub_percent", 50);
     let mut pipeline = bed.not_set_up(&config);
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
     assert_eq!(
         list_marks(&bed).await,
         "changed unverified, large unverified"
     );
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.consumer().expect_in_log("out of sync");
-    until("the scrub has compared the tables", PATIENCE, async || {
-        (list_marks(&bed).await == "changed different, changed unverified").then_some(())
+    eventually("the scrub has compared the tables", async || {
+        list_marks(&bed).await == "changed different, changed unverified"
     })
     .await;
-    pipeline.run(&["status", "--strict"]).await.expect(4);
-    pipeline
-        .run(&["verify", "--repair", "--yes"])
-        .await
-        .expect(0);
+    pipeline.exit_with(4, &["status", "--strict"]).await;
+    pipeline.succeed(&["verify", "--repair", "--yes"]).await;
     assert_eq!(list_marks(&bed).await, "");
     pipeline.terminate().await;
 }
 
 #[tokio::test]
 async fn drift_is_found_without_replicated_ddl() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let mut config = bed.config();
     config.set("ddl", "drift_interval_ms", 200);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.consumer().expect_in_log(event("schema_drift"));
-    bed.publisher()
-        .await
-        .run("ALTER TABLE t ENABLE ROW LEVEL SECURITY")
+    pipeline.consumer().expect_event("schema_drift");
+    bed.run_on_publisher("ALTER TABLE t ENABLE ROW LEVEL SECURITY")
         .await;
-    until("status names the table", PATIENCE, async || {
+    eventually("status names the table", async || {
         let drift = read_status(&pipeline).await["drift"].to_string();
-        drift.contains("public.t").then_some(())
+        drift.contains("public.t")
     })
     .await;
-    pipeline.run(&["status", "--strict"]).await.expect(4);
+    pipeline.exit_with(4, &["status", "--strict"]).await;
     pipeline.terminate().await;
 }
 
 #[tokio::test]
 async fn status_verify_and_promote_say_what_is_left_out() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     let narrow =
         format!("DROP PUBLICATION {PUBLICATION}; CREATE PUBLICATION {PUBLICATION} FOR TABLE t");
@@ -344,18 +328,16 @@ async fn status_verify_and_promote_say_what_is_left_out() {
     );
     for command in ["status", "verify"] {
         assert_has(
-            &pipeline.run(&[command]).await.expect(0).stdout,
+            &pipeline.succeed(&[command]).await.stdout,
             &["billing.invoice"],
         );
     }
-    until("the rehearsal names the schema", PATIENCE, async || {
+    eventually("the rehearsal names the schema", async || {
         let rehearsal = pipeline
             .run(&["promote", "--check", "--force"])
             .await
             .stdout;
-        rehearsal
-            .contains("were not replicated: billing")
-            .then_some(())
+        rehearsal.contains("were not replicated: billing")
     })
     .await;
     pipeline.terminate().await;

@@ -9,6 +9,7 @@ use tokio::process::Command;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::process::{run, run_under};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::workspace::{root, walbraid};
 
 /// Runs a script with no option but `-f`, and returns whether it succeeded and its messages.
@@ -23,7 +24,7 @@ async fn psql(url: &str, script: &Path) -> (bool, String) {
 #[tokio::test]
 async fn each_script_of_init_prepares_its_server_and_can_be_repeated() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let (name, schema) = (&bed.name, "a'b :c $$ \\");
     publisher
         .run(&format!(
@@ -63,9 +64,9 @@ async fn each_script_of_init_prepares_its_server_and_can_be_repeated() {
     let published = "SELECT tablename FROM pg_publication_tables WHERE pubname = 'walbraid_main'";
     assert_eq!(publisher.value(published).await, "t");
     let replicates = format!("SELECT rolreplication FROM pg_roles WHERE rolname = '{name}'");
-    assert!(publisher.holds(&replicates).await);
+    publisher.assert_true(&replicates).await;
     let creates = format!("SELECT has_schema_privilege('{name}', $n${schema}$n$, 'CREATE')");
-    assert!(subscriber.holds(&creates).await);
+    subscriber.assert_true(&creates).await;
 }
 
 #[tokio::test]
@@ -122,7 +123,7 @@ async fn init_reads_the_roles_from_the_publisher_and_invents_no_password_for_its
          ALTER TABLE billing.c OWNER TO {name}_billing; GRANT SELECT (id) ON billing.c TO
              {name}_reader"
     );
-    bed.publisher().await.run(&application).await;
+    bed.run_on_publisher(&application).await;
     let publisher = bed
         .publisher_url
         .replace("//postgres@", &format!("//{name}@"));
@@ -145,10 +146,7 @@ async fn init_reads_the_roles_from_the_publisher_and_invents_no_password_for_its
         let init = [&["init", "--goal=replica", option], &servers[..]].concat();
         run(&file, &init).await.expect(0);
         let text = fs::read_to_string(&file).unwrap();
-        assert!(
-            text.contains(&format!("trusted_roles = {owners}\n")),
-            "{text}"
-        );
+        text.assert_has(&[&format!("trusted_roles = {owners}\n")]);
         assert!(!text.contains("password"), "{text}");
         let script = fs::read_to_string(file.with_extension("subscriber.sql")).unwrap();
         assert_eq!(script.contains(&format!("{name}_reader")), has_reader);
@@ -204,10 +202,7 @@ async fn the_script_for_a_migration_names_a_missing_owner_and_a_grant_that_may_d
         "{messages}"
     );
 
-    bed.subscriber()
-        .await
-        .run(&format!("CREATE ROLE {owner}"))
-        .await;
+    bed.run_on_subscriber(&format!("CREATE ROLE {owner}")).await;
     let (succeeded, messages) = psql(&bed.subscriber_url, &script).await;
     assert!(
         succeeded && messages.contains("make it the owner here too"),
@@ -274,21 +269,10 @@ async fn setup_warns_of_tables_that_refuse_updates_and_its_remedy_works() {
         .await;
     let pipeline = bed.not_set_up(&bed.config());
     let both = format!("publisher.publication={PUBLICATION},inserts");
-    let setup = async || {
-        pipeline
-            .run(&["setup", "--set", &both])
-            .await
-            .expect(0)
-            .stdout
-    };
+    let setup = async || pipeline.succeed(&["setup", "--set", &both]).await.stdout;
     let mut report = setup().await;
-    for part in ["refuses UPDATE and DELETE", "public.parent", "and 3 more"] {
-        assert!(report.contains(part), "{part}: {report}");
-    }
-    assert!(
-        !report.contains("keyed") && !report.contains("appended"),
-        "{report}"
-    );
+    report.assert_has(&["refuses UPDATE and DELETE", "public.parent", "and 3 more"]);
+    report.assert_lacks(&["keyed", "appended"]);
     // Each report lists ten statements.
     for _ in 0..2 {
         let statements = report.lines().filter(|line| line.contains(" ALTER TABLE "));

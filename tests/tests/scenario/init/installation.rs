@@ -8,7 +8,7 @@ use walbraid_tests::process::{Process, run};
 #[tokio::test]
 async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let name = &bed.name;
     bed.both(&format!(
         "CREATE USER {name} IN ROLE auth_trust; CREATE TABLE t (id int PRIMARY KEY)"
@@ -124,8 +124,7 @@ mod long {
             assert!(rating.trim().parse::<f64>().unwrap() <= 2.5, "{rating}");
         }
 
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
         let pipeline = bed.set_up(&bed.config()).await;
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
         let address = address.unwrap().to_string();
@@ -148,8 +147,8 @@ mod long {
                 .spawn()
                 .unwrap()
         });
-        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-        pipeline.run(&["wait"]).await.expect(0);
+        bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+        pipeline.succeed(&["wait"]).await;
         bed.assert_equal().await;
         until("the status page is served", PATIENCE, async || {
             let response = reqwest::get(format!("http://{address}/")).await.ok()?;

@@ -3,7 +3,6 @@
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
@@ -38,7 +37,7 @@ async fn check_publisher_script(bed: &Bed) {
     assert_has(&refused, &["on 5 table(s)", "keyless_tables = \"full\""]);
     publisher.run(DELETES).await;
     let is_untouched = format!("SELECT to_regrole('{}') IS NULL", bed.name);
-    assert!(publisher.holds(&is_untouched).await);
+    publisher.assert_true(&is_untouched).await;
 
     let statements = refused
         .lines()
@@ -92,10 +91,9 @@ async fn the_script_gives_a_table_with_a_generated_column_an_identity_that_works
         .await;
     assert!(!publisher.holds(PUBLISHES_GENERATED).await);
     stream.run_script("publisher", &["--undo"]).await.expect(0);
-    assert_eq!(
-        publisher.value(IDENTITIES).await,
-        "indexed=d keyed=d virtual=d"
-    );
+    publisher
+        .assert_value(IDENTITIES, "indexed=d keyed=d virtual=d")
+        .await;
 
     publisher
         .run(&format!(
@@ -104,7 +102,7 @@ async fn the_script_gives_a_table_with_a_generated_column_an_identity_that_works
         .await;
     stream.run_script("publisher", &[]).await.expect(0);
     publisher.run("DELETE FROM sums; DELETE FROM codes").await;
-    assert!(publisher.holds(PUBLISHES_GENERATED).await);
+    publisher.assert_true(PUBLISHES_GENERATED).await;
 }
 
 #[tokio::test]
@@ -117,13 +115,11 @@ async fn setup_and_the_capture_keep_tables_with_generated_columns_writable() {
     .await;
     publisher.run("INSERT INTO old VALUES (1)").await;
     let same_identity = "ALTER TABLE old REPLICA IDENTITY USING INDEX old_a_key";
-    bed.subscriber().await.run(same_identity).await;
+    bed.run_on_subscriber(same_identity).await;
     let mut pipeline = bed.pipeline_with(&with_full_identity(&bed)).await;
     assert_same(&bed, &pipeline).await;
     // The publication's new option has the tables copied again.
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     for (migration, expected, publishes_generated) in [
         (
             "CREATE TABLE t (a int NOT NULL UNIQUE); INSERT INTO t VALUES (1)",
@@ -168,12 +164,10 @@ async fn a_future_partition_has_its_generated_columns_published_only_if_it_commi
     assert!(!publisher.holds(PUBLISHES_GENERATED).await);
     assert_eq!(publisher.value(IDENTITIES).await, "leaf=d");
     assert_same(&bed, &pipeline).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     let lookalike = "CREATE TABLE spare (LIKE root INCLUDING GENERATED)";
     publisher.run(lookalike).await;
-    assert!(publisher.holds(PUBLISHES_GENERATED).await);
+    publisher.assert_true(PUBLISHES_GENERATED).await;
     publisher
         .run("INSERT INTO spare VALUES (1); UPDATE spare SET a = 2")
         .await;
@@ -183,8 +177,7 @@ async fn a_future_partition_has_its_generated_columns_published_only_if_it_commi
 
 #[tokio::test]
 async fn the_capture_gives_way_when_a_publication_gains_tables_that_are_in_use() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE a (id int); CREATE TABLE z (id int)",
     )
     .await;
@@ -271,18 +264,14 @@ async fn check_capture(bed: &Bed) {
         ))
         .await;
     let grant = format!("CREATE ROLE {owner}; GRANT CREATE ON SCHEMA public TO {owner}");
-    bed.subscriber().await.run(&grant).await;
+    bed.run_on_subscriber(&grant).await;
     let mut config = with_full_identity(bed);
     config
         .text("ddl", "trusted_roles", owner)
         .set("kafka", "partitions", 2);
     let mut pipeline = bed.not_set_up(&config);
-    pipeline
-        .run(&["setup", "--create-schema=all"])
-        .await
-        .expect(0);
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.succeed(&["setup", "--create-schema=all"]).await;
+    pipeline.start();
     assert_same(bed, &pipeline).await;
     for (migration, expected) in MIGRATIONS {
         publisher.run(migration).await;
@@ -314,13 +303,13 @@ async fn setup_makes_the_capture_follow_the_setting() {
     pipeline.catch_up().await;
     assert!(!takes_deletes(&publisher).await);
     let full = "--set=publisher.keyless_tables=full";
-    let report = pipeline.run(&["check", full]).await.expect(0).stdout;
+    let report = pipeline.succeed(&["check", full]).await.stdout;
     assert_has(&report, &["does not follow \"publisher.keyless_tables\""]);
     for (setup, expected) in [
         (&["setup", full][..], true),
         (&["setup", "--set=publisher.keyless_tables=refuse"], false),
     ] {
-        pipeline.run(setup).await.expect(0);
+        pipeline.succeed(setup).await;
         assert_eq!(takes_deletes(&publisher).await, expected, "{setup:?}");
     }
     assert_same(&bed, &pipeline).await;
@@ -331,13 +320,11 @@ async fn setup_makes_the_capture_follow_the_setting() {
 
 #[tokio::test]
 async fn the_capture_warns_if_a_column_list_defeats_full_identity() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, hidden int)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, hidden int)").await;
     let publish = format!(
         "DROP PUBLICATION {PUBLICATION}; CREATE PUBLICATION {PUBLICATION} FOR TABLE t (id)"
     );
-    bed.publisher().await.run(&publish).await;
+    bed.run_on_publisher(&publish).await;
     bed.set_up(&with_full_identity(&bed)).await;
     let migration = r#"psql "$URL" -c 'ALTER TABLE t DROP CONSTRAINT t_pkey'"#;
     let programs = Client::find("psql").await;
@@ -362,9 +349,7 @@ mod long {
 
     #[tokio::test]
     async fn a_reversal_gives_way_to_a_transaction_on_the_subscriber() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE a (id int); CREATE TABLE z (id int)")
-            .await;
+        let bed = Bed::bare_with("CREATE TABLE a (id int); CREATE TABLE z (id int)").await;
         let mut config = bed.config();
         config.text("publisher", "keyless_tables", "full");
         let mut pipeline = bed.pipeline_with(&config).await;
@@ -372,7 +357,7 @@ mod long {
         pipeline.consumer().expect_in_log("");
         pipeline.catch_up().await;
         // Only the publisher has FULL so far.
-        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.succeed(&["schema", "diff"]).await;
         let reader = bed.subscriber().await;
         reader.run("BEGIN; TABLE z").await;
         let work = async {
@@ -404,9 +389,7 @@ mod long {
         );
         migrate(&publisher, &script).await;
         let mut pipeline = bed.pipeline_with(&with_full_identity(&bed)).await;
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_event("table_out_of_sync");
         publisher
             .run(&format!("ALTER PUBLICATION {PUBLICATION} ADD TABLE p"))
             .await;
@@ -415,8 +398,6 @@ mod long {
         publisher
             .run("UPDATE p SET a = 3 WHERE id = 1; DELETE FROM p WHERE id = 2")
             .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }

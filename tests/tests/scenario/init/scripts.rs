@@ -3,7 +3,6 @@
 use walbraid_tests::bed::Bed;
 use walbraid_tests::clients::Client;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::backups::bed_for;
 use crate::ddl::commands::{as_role, assert_has};
@@ -19,10 +18,7 @@ const PAUSING: &str =
 
 pub(crate) async fn await_pause(watcher: &Session) {
     let select = format!("SELECT EXISTS (SELECT {PAUSING})");
-    until("a session gives way", PATIENCE, async || {
-        watcher.holds(&select).await.then_some(())
-    })
-    .await;
+    watcher.await_true(&select).await;
 }
 
 /// Runs the publisher's script in the middle of an application's transaction, which begins with
@@ -57,7 +53,7 @@ async fn the_script_and_its_undo_give_way_to_a_transaction_on_two_tables() {
     run_beside(&bed, &stream, &[], transaction).await;
     let deletes = "DELETE FROM a_log; DELETE FROM z_log; DELETE FROM between_steps";
     publisher.run(deletes).await;
-    assert!(publisher.holds(A_IS_FULL).await);
+    publisher.assert_true(A_IS_FULL).await;
 
     run_beside(&bed, &stream, &["--undo"], ["DELETE FROM z_log", deletes]).await;
     assert!(!publisher.holds(A_IS_FULL).await);
@@ -89,10 +85,7 @@ async fn an_interrupted_script_has_published_nothing_and_can_be_repeated_and_und
     application.run("BEGIN; DELETE FROM z_log").await;
     let interrupt = async {
         let cancel = format!("SELECT count(pg_cancel_backend(pid)) > 0 {PAUSING}");
-        until("the script is canceled", PATIENCE, async || {
-            watcher.holds(&cancel).await.then_some(())
-        })
-        .await;
+        watcher.await_true(&cancel).await;
     };
     let (outcome, ()) = tokio::join!(stream.run_script("publisher", &[]), interrupt);
     outcome.expect(3);
@@ -152,10 +145,7 @@ async fn the_script_survives_a_simultaneous_grant_of_its_parameter() {
             "SELECT EXISTS (SELECT FROM pg_stat_activity
              WHERE datname = current_database() AND {pid} = ANY (pg_blocking_pids(pid)))"
         );
-        until("the script waits", PATIENCE, async || {
-            watcher.holds(&is_blocked).await.then_some(())
-        })
-        .await;
+        watcher.await_true(&is_blocked).await;
         other.run("COMMIT").await;
     };
     let (outcome, ()) = tokio::join!(stream.run_script("publisher", &[]), commit);
@@ -164,7 +154,7 @@ async fn the_script_survives_a_simultaneous_grant_of_its_parameter() {
         "SELECT has_parameter_privilege('{}', 'temp_file_limit', 'SET')",
         bed.name
     );
-    assert!(watcher.holds(&may_limit).await);
+    watcher.assert_true(&may_limit).await;
 }
 
 mod long {

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::process::run;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::LANE;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 const TABLES: &str = "
 CREATE TABLE plain (id int PRIMARY KEY, v int);
@@ -18,7 +19,7 @@ ALTER TABLE audited ENABLE ALWAYS TRIGGER audit";
 /// Four workers, and nobody's patience for locks.
 async fn with_four_workers(bed: &Bed) -> Pipeline {
     bed.both(TABLES).await;
-    bed.subscriber().await.run(TRIGGER).await;
+    bed.run_on_subscriber(TRIGGER).await;
     let mut config = bed.config();
     config
         .set("consumer", "workers", 4)
@@ -31,8 +32,7 @@ async fn with_four_workers(bed: &Bed) -> Pipeline {
 async fn explained(pipeline: &Pipeline, transactions: u64) -> Value {
     let what = format!("{transactions} transactions are explained");
     until(&what, PATIENCE, async || {
-        let explain = pipeline.run(&["explain", "--json"]).await.expect(0);
-        let explain: Value = serde_json::from_str(&explain.stdout).unwrap();
+        let explain = pipeline.succeed(&["explain", "--json"]).await.json();
         let lane = explain["lanes"][0].clone();
         (lane["transactions"]["total"] == transactions).then_some(lane)
     })
@@ -42,8 +42,7 @@ async fn explained(pipeline: &Pipeline, transactions: u64) -> Value {
 #[tokio::test]
 async fn explain_counts_a_transaction_once_however_often_it_is_retried() {
     for workers in [1, 4] {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLES).await;
+        let bed = Bed::bare_with(TABLES).await;
         let subscriber = bed.subscriber().await;
         let fails_twice = "
             CREATE SEQUENCE attempts;
@@ -68,12 +67,10 @@ async fn explain_counts_a_transaction_once_however_often_it_is_retried() {
         pipeline.catch_up().await;
         // The last counts are written at the end.
         pipeline.terminate().await;
-        assert_eq!(
-            subscriber.value("SELECT last_value FROM attempts").await,
-            "3"
-        );
-        let explain = pipeline.run(&["explain", "--json"]).await.expect(0);
-        let explain: Value = serde_json::from_str(&explain.stdout).unwrap();
+        subscriber
+            .assert_value("SELECT last_value FROM attempts", "3")
+            .await;
+        let explain = pipeline.succeed(&["explain", "--json"]).await.json();
         let lane = &explain["lanes"][0];
         assert_eq!(lane["transactions"]["total"], 2, "{lane}");
         let tables = lane["tables"].as_array().unwrap();
@@ -108,15 +105,9 @@ async fn explain_tells_why_one_table_is_serial_and_that_another_is_not() {
     let serial = &audited["serial"][0];
     assert_eq!(serial["reason"], "trigger", "{lane}");
     let remedy = serial["remedy"].as_str().unwrap();
-    assert!(
-        remedy.contains("\"audit\"") && remedy.contains("parallel_safe"),
-        "{remedy}"
-    );
-    let text = pipeline.run(&["explain"]).await.expect(0).stdout;
-    assert!(
-        text.contains("1 serial for public.audited: trigger"),
-        "{text}"
-    );
+    remedy.assert_has(&["\"audit\"", "parallel_safe"]);
+    let text = pipeline.succeed(&["explain"]).await.stdout;
+    text.assert_has(&["1 serial for public.audited: trigger"]);
     pipeline.terminate().await;
 }
 
@@ -141,9 +132,9 @@ async fn dag_draws_the_edge_between_two_changes_of_one_row() {
         run(&config, &arguments).await
     });
     let watcher = bed.subscriber().await;
-    until("the consumer records", PATIENCE, async || {
+    eventually("the consumer records", async || {
         let begun = "SELECT count(*) FROM walbraid.recordings WHERE began_at IS NOT NULL";
-        (watcher.value(begun).await == "1").then_some(())
+        watcher.value(begun).await == "1"
     })
     .await;
     for _ in 0..2 {
@@ -164,20 +155,13 @@ async fn dag_draws_the_edge_between_two_changes_of_one_row() {
         assert_eq!(attempts.last().unwrap()["end"], "committed", "{recorded}");
     }
     let page = std::fs::read_to_string(page).unwrap();
-    assert!(
-        page.contains("2 waits for 1: public.plain (plain_pkey)"),
-        "{page}"
-    );
+    page.assert_has(&["2 waits for 1: public.plain (plain_pkey)"]);
     let left = "SELECT count(*) FROM walbraid.recordings";
     assert_eq!(watcher.value(left).await, "0", "the request stays behind");
 
-    let idle = pipeline.run(&["dag", "--timeout", "1"]).await.expect(0);
+    let idle = pipeline.succeed(&["dag", "--timeout", "1"]).await;
     assert!(idle.stdout.contains("the lane is idle"), "{}", idle.stdout);
     pipeline.terminate().await;
-    let nobody = pipeline.run(&["dag", "--timeout", "1"]).await.expect(3);
-    assert!(
-        nobody.stderr.contains("no consumer began to record"),
-        "{}",
-        nobody.stderr
-    );
+    let nobody = pipeline.exit_with(3, &["dag", "--timeout", "1"]).await;
+    nobody.stderr.assert_has(&["no consumer began to record"]);
 }

@@ -1,12 +1,10 @@
 //! Waits between lanes in dependency order. With three lanes, tenant `n` is in lane `n % 3`.
 
-use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
 
 const TABLES: &str = "
 CREATE TABLE account (tenant int PRIMARY KEY, balance int NOT NULL, email text UNIQUE);
@@ -28,7 +26,7 @@ fn config(bed: &Bed) -> Config {
 async fn start(bed: &Bed, config: &Config) -> Pipeline {
     let pipeline = bed.pipeline_with(config).await;
     let first = format!("{}; INSERT INTO note VALUES (8, 0, 'first')", credit(8));
-    bed.publisher().await.run(&first).await;
+    bed.run_on_publisher(&first).await;
     pipeline.catch_up().await;
     pipeline
 }
@@ -43,15 +41,8 @@ async fn block_lane_0(bed: &Bed) -> Session {
     holder
         .run("BEGIN; SELECT FROM account WHERE tenant = 0 FOR UPDATE")
         .await;
-    bed.publisher().await.run(&credit(0)).await;
+    bed.run_on_publisher(&credit(0)).await;
     holder
-}
-
-async fn eventually(subscriber: &Session, sql: &str) {
-    until(sql, PATIENCE, async || {
-        subscriber.holds(sql).await.then_some(())
-    })
-    .await;
 }
 
 async fn waits_for_lane_0(subscriber: &Session, lane: u32, reason: &str) {
@@ -59,21 +50,18 @@ async fn waits_for_lane_0(subscriber: &Session, lane: u32, reason: &str) {
         "SELECT count(*) = 1 FROM walbraid.lanes
          WHERE lane = {lane} AND reason LIKE '%waits for lane 0 %: {reason}'"
     );
-    eventually(subscriber, &sql).await;
+    subscriber.await_true(&sql).await;
 }
 
 async fn finish(bed: &Bed, mut pipeline: Pipeline) {
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_blocked_lane_holds_up_only_its_dependents_and_explain_names_the_table() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLES).await;
+    let bed = Bed::bare_with(TABLES).await;
     let mut pipeline = start(&bed, &config(&bed)).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let holder = block_lane_0(&bed).await;
     publisher.run(&credit(3)).await;
     publisher
@@ -84,19 +72,19 @@ async fn a_blocked_lane_holds_up_only_its_dependents_and_explain_names_the_table
             .run(&format!("INSERT INTO note VALUES (2, {id})"))
             .await;
     }
-    eventually(&subscriber, "SELECT count(*) = 9 FROM note").await;
+    subscriber.await_true("SELECT count(*) = 9 FROM note").await;
     waits_for_lane_0(&subscriber, 1, "public.account (row)").await;
-    assert_eq!(
-        subscriber.value("SELECT sum(balance) FROM account").await,
-        "1"
-    );
+    subscriber
+        .assert_value("SELECT sum(balance) FROM account", "1")
+        .await;
     holder.run("COMMIT").await;
-    eventually(&subscriber, "SELECT sum(balance) = 5 FROM account").await;
+    subscriber
+        .await_true("SELECT sum(balance) = 5 FROM account")
+        .await;
     pipeline.terminate().await;
     bed.assert_equal().await;
 
-    let report = pipeline.run(&["explain", "--json"]).await.expect(0).stdout;
-    let report: Value = serde_json::from_str(&report).unwrap();
+    let report = pipeline.succeed(&["explain", "--json"]).await.json();
     assert_eq!(report["skew"]["ratio"], 2.25, "{report}");
     assert_eq!(report["skew"]["table"], "public.note", "{report}");
     let mut waits = report["lanes"][1]["cross_lane_waits"]
@@ -106,13 +94,11 @@ async fn a_blocked_lane_holds_up_only_its_dependents_and_explain_names_the_table
     let wait = waits.find(|wait| wait["cause"] == "row").unwrap();
     assert_eq!(wait["table"], "public.account", "{report}");
     assert!(wait["waited_ms"].as_u64() > Some(0), "{report}");
-    let text = pipeline.run(&["explain"]).await.expect(0).stdout;
-    for expected in [
+    let text = pipeline.succeed(&["explain"]).await.stdout;
+    text.assert_has(&[
         "lane 2 has 2.25 times the average, mostly from public.note",
         "public.account (row): 1 dependent transactions, 1 waits",
-    ] {
-        assert!(text.contains(expected), "{text}");
-    }
+    ]);
 }
 
 mod long {
@@ -130,8 +116,7 @@ mod long {
         let mut pipeline = start(bed, &config).await;
         // The consumer commits its offsets when it stops.
         pipeline.terminate().await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline
     }
 
@@ -143,7 +128,7 @@ mod long {
         pipeline.restart_producer().await;
         pipeline
             .producer()
-            .wait_for_log(event("routing_keys_recovered"))
+            .await_event("routing_keys_recovered")
             .await;
     }
 
@@ -151,7 +136,7 @@ mod long {
     async fn a_backlog_that_is_too_large_to_recover_is_waited_for() {
         let bed = Bed::new().await.bare();
         let mut pipeline = start_with_committed_offsets(&bed).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let holder = block_lane_0(&bed).await;
         let backlog = "DO $$ BEGIN FOR n IN 0..99 LOOP
             INSERT INTO note SELECT 0, n * 40 + i, repeat('x', 20000) FROM generate_series(1, 40) i;
@@ -172,7 +157,7 @@ mod long {
     async fn after_a_producer_restart_a_blocked_lane_still_holds_up_only_its_dependents() {
         let bed = Bed::new().await.bare();
         let mut pipeline = start_with_committed_offsets(&bed).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let holder = block_lane_0(&bed).await;
         publisher.run(&credit(3)).await;
         // More than a lane's newest records, so only the group's offsets lead to all of them.
@@ -189,7 +174,7 @@ mod long {
                 publisher.run(&insert).await;
             }
             let applied = format!("SELECT count(*) = 2 FROM note WHERE id = {round}");
-            eventually(&subscriber, &applied).await;
+            subscriber.await_true(&applied).await;
         }
         publisher
             .run(&format!("{}; {}", credit(1), credit(3)))
@@ -198,25 +183,22 @@ mod long {
         waits_for_lane_0(&subscriber, 1, "public.account (row)").await;
         let credited = "SELECT array_agg(tenant ORDER BY tenant) = '{2,8}' FROM account \
                         WHERE balance > 0";
-        eventually(&subscriber, credited).await;
+        subscriber.await_true(credited).await;
         holder.run("COMMIT").await;
         finish(&bed, pipeline).await;
     }
 
     #[tokio::test]
     async fn an_error_counts_only_after_all_lanes_and_dag_shows_edges_between_lanes() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLES).await;
+        let bed = Bed::bare_with(TABLES).await;
         let pipeline = start(&bed, &config(&bed)).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let path = pipeline.config.clone();
         let arguments = ["dag", "--transactions", "1", "--timeout", "60"];
         let dag = tokio::spawn(async move { run(&path, &arguments).await });
-        eventually(
-            &subscriber,
-            "SELECT count(began_at) = 3 FROM walbraid.recordings",
-        )
-        .await;
+        subscriber
+            .await_true("SELECT count(began_at) = 3 FROM walbraid.recordings")
+            .await;
         let holder = bed.subscriber().await;
         holder
             .run("BEGIN; SELECT FROM account WHERE tenant = 0 FOR UPDATE")
@@ -234,21 +216,19 @@ mod long {
         waits_for_lane_0(&subscriber, 1, "public.account (retry)").await;
         holder.run("COMMIT").await;
         let dag = dag.await.unwrap().expect(0).stdout;
-        assert!(dag.contains("in lane 0, public.account (row)"), "{dag}");
-        assert!(dag.contains("(23505)"), "{dag}");
+        dag.assert_has(&["in lane 0, public.account (row)", "(23505)"]);
         finish(&bed, pipeline).await;
     }
 
     #[tokio::test]
     async fn the_subscribers_own_indexes_and_triggers_wait_for_all_lanes_unless_declared_safe() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLES).await;
+        let bed = Bed::bare_with(TABLES).await;
         bed.both(
             "CREATE EXTENSION citext;
              CREATE TABLE audited (tenant int); CREATE TABLE safe (tenant int, mail citext UNIQUE)",
         )
         .await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let own = "CREATE UNIQUE INDEX ON note (body);
             CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
             CREATE TRIGGER audit AFTER INSERT ON audited FOR EACH ROW EXECUTE FUNCTION audit();
@@ -276,10 +256,9 @@ mod long {
 
     #[tokio::test]
     async fn a_large_transaction_releases_its_locks_while_it_waits_for_another_lane() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLES).await;
+        let bed = Bed::bare_with(TABLES).await;
         let pipeline = start(&bed, &config(&bed)).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let holder = block_lane_0(&bed).await;
         let large = |tenant| {
             format!(
@@ -295,7 +274,9 @@ mod long {
         subscriber
             .run("SELECT FROM account WHERE tenant = 1 FOR UPDATE NOWAIT")
             .await;
-        eventually(&subscriber, "SELECT count(*) = 1001 FROM note").await;
+        subscriber
+            .await_true("SELECT count(*) = 1001 FROM note")
+            .await;
         holder.run("COMMIT").await;
         finish(&bed, pipeline).await;
     }
@@ -303,9 +284,8 @@ mod long {
     /// In each of two lanes, the second transaction takes a lock that the other lane's first needs.
     #[tokio::test]
     async fn a_lock_cycle_through_two_lanes_is_broken() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLES).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed = Bed::bare_with(TABLES).await;
+        let (publisher, subscriber) = bed.sessions().await;
         let trigger = "CREATE SEQUENCE locked;
             CREATE FUNCTION lock() RETURNS trigger LANGUAGE plpgsql AS $$
             BEGIN
@@ -335,8 +315,7 @@ mod long {
 
     #[tokio::test]
     async fn transfers_between_members_stay_consistent_through_restarts_and_lost_sessions() {
-        let bed = Bed::new().await.bare();
-        bed.both(bank::SCHEMA).await;
+        let bed = Bed::bare_with(bank::SCHEMA).await;
         let mut config = config(&bed);
         config.text("lanes", "key", "id");
         let mut pipeline = bed.pipeline_with(&config).await;
@@ -346,13 +325,13 @@ mod long {
         let subscriber = bed.subscriber().await;
         let shared = "SELECT count(DISTINCT member) = 2 AND bool_and(state = 'running') \
                       FROM walbraid.lanes";
-        eventually(&subscriber, shared).await;
+        subscriber.await_true(shared).await;
         bank::open(&bed.publisher().await).await;
         let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
         bank::load(&bed.publisher_url, 1, 1, 300).await;
         let terminate = "SELECT count(pg_terminate_backend(pid)) > 0 FROM pg_stat_activity
             WHERE datname = current_database() AND application_name LIKE 'walbraid % peers'";
-        eventually(&subscriber, terminate).await;
+        subscriber.await_true(terminate).await;
         bank::load(&bed.publisher_url, 2, 1, 300).await;
         pipeline.restart_producer().await;
         bank::load(&bed.publisher_url, 3, 1, 300).await;

@@ -65,9 +65,7 @@ mod long {
     #[tokio::test]
     async fn each_transaction_is_read_once_and_in_order_across_lanes_and_kills() {
         run_module("stack.tools", &["kafka", "-c", "import fastavro"]).await;
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
-            .await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v text)").await;
         let mut config = bed.config();
         config
             .set("kafka", "partitions", 4)

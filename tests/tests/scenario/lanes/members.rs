@@ -42,7 +42,7 @@ async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() 
         assert_eq!(lane["state"], "running", "{lane}");
         assert_eq!(lane["consumer"], lanes[0]["consumer"]);
     }
-    let status = stream.pipeline.run(&["status"]).await.expect(0).stdout;
+    let status = stream.pipeline.succeed(&["status"]).await.stdout;
     assert!(status.contains("4 lanes in total order"), "{status}");
     prefix.finish().await;
     stream.finish(members).await;
@@ -51,8 +51,7 @@ async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() 
 /// A frozen member holds the next join back, as a broker's initial rebalance delay does.
 #[tokio::test]
 async fn a_restarted_consumer_applies_while_it_joins_and_gives_way_to_the_chosen_member() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline.catch_up().await;
     let config = pipeline.config.clone();
@@ -62,20 +61,18 @@ async fn a_restarted_consumer_applies_while_it_joins_and_gives_way_to_the_chosen
         Process::start(&config, &["consume", &id, timeout])
     };
     let standby = start("a");
-    standby.wait_for_log(event("consumer_standby")).await;
+    standby.await_event("consumer_standby").await;
     standby.pause();
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
 
     let restarted = start("b");
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+    pipeline.catch_up_equal(&bed).await;
 
     standby.resume();
-    restarted.wait_for_log(event("consumer_standby")).await;
-    bed.publisher().await.run("INSERT INTO t VALUES (2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    restarted.await_event("consumer_standby").await;
+    bed.run_on_publisher("INSERT INTO t VALUES (2)").await;
+    pipeline.catch_up_equal(&bed).await;
     assert_eq!(restarted.count_in_log(event("lane_taken")), 1);
     assert_eq!(standby.count_in_log(event("lane_taken")), 1);
     restarted.terminate().await;

@@ -1,7 +1,6 @@
 //! Partitioned tables that are published by their root and have keys only on their partitions.
 
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::log::event;
 
 use crate::check::table_checks::problems;
 
@@ -20,13 +19,11 @@ const KEY: &str = "ADD PRIMARY KEY (id)";
 
 async fn start(bed: &Bed) -> Pipeline {
     let by_root = "ALTER PUBLICATION everything SET (publish_via_partition_root = true)";
-    bed.publisher().await.run(by_root).await;
+    bed.run_on_publisher(by_root).await;
     let mut pipeline = bed
         .pipeline_with(bed.config().set("consumer", "workers", 4))
         .await;
-    pipeline
-        .producer()
-        .expect_in_log(event("no_replica_identity"));
+    pipeline.producer().expect_event("no_replica_identity");
     pipeline
 }
 
@@ -46,7 +43,7 @@ async fn rows_are_found_by_the_identity_of_the_partitions() {
     .await;
     publisher.run(&partitioned("flat", KEY)).await;
     let flat = "CREATE TABLE flat (id int8 PRIMARY KEY, day int, note text)";
-    bed.subscriber().await.run(flat).await;
+    bed.run_on_subscriber(flat).await;
     let mut pipeline = start(&bed).await;
     let found = problems(&pipeline, 0).await;
     assert!(found.is_empty(), "{found:?}");
@@ -61,15 +58,12 @@ async fn rows_are_found_by_the_identity_of_the_partitions() {
             publisher.run(&step.replace('@', table)).await;
         }
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
 async fn a_key_that_two_partitions_share_stops_without_deleting_either_row() {
-    let bed = Bed::new().await.bare();
-    bed.both(&partitioned("t", KEY)).await;
+    let bed = Bed::bare_with(&partitioned("t", KEY)).await;
     let mut pipeline = start(&bed).await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1, 1), (1, 50)").await;
@@ -86,7 +80,7 @@ async fn a_key_that_two_partitions_share_stops_without_deleting_either_row() {
 #[tokio::test]
 async fn a_subscriber_without_the_key_stops_until_it_is_added() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run(&partitioned("t", KEY)).await;
     subscriber
         .run("CREATE TABLE t (id int8, day int, note text)")
@@ -100,7 +94,5 @@ async fn a_subscriber_without_the_key_stops_until_it_is_added() {
     pipeline.consumer().stops(26).await;
     subscriber.run(&format!("ALTER TABLE t {KEY}")).await;
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }

@@ -6,11 +6,9 @@ mod long {
     use walbraid_tests::config::Config;
     use walbraid_tests::log::event;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
-    use walbraid_tests::wait::{PATIENCE, until};
 
     async fn three_lanes() -> (Bed, Config, Pipeline) {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut config = bed.config();
         config
             .set("kafka", "partitions", 3)
@@ -30,12 +28,11 @@ mod long {
 
     #[tokio::test]
     async fn lanes_and_keys_change_under_load_and_kills() {
-        let bed = Bed::new().await.bare();
-        bed.both(bank::SCHEMA).await;
+        let bed = Bed::bare_with(bank::SCHEMA).await;
         let mut config = bed.config();
         config.text("lanes", "order", "dependency");
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline.consumer().expect_in_log(event("extra_partitions"));
+        pipeline.consumer().expect_event("extra_partitions");
         bank::open(&bed.publisher().await).await;
         pipeline.catch_up().await;
         for (seed, partitions, key) in [(1, 2, "id"), (2, 2, "balance"), (3, 5, "id")] {
@@ -45,7 +42,7 @@ mod long {
             bed.write(&config, "walbraid");
             let change = async {
                 if seed == 1 {
-                    let setup = pipeline.run(&["setup"]).await.expect(0);
+                    let setup = pipeline.succeed(&["setup"]).await;
                     assert!(setup.stdout.contains("partitions for 2 lanes"), "{setup:?}");
                 } else {
                     pipeline.restart_producer().await;
@@ -60,26 +57,24 @@ mod long {
             tokio::join!(bank::load(&bed.publisher_url, seed, 2, 300), change);
         }
         bank::load(&bed.publisher_url, 4, 2, 50).await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.run(&["check"]).await.expect(0);
+        pipeline.catch_up_equal(&bed).await;
+        pipeline.succeed(&["check"]).await;
         pipeline.terminate().await;
     }
 
     #[tokio::test]
     async fn a_publication_can_be_renamed_after_a_crash() {
         let (bed, mut config, mut pipeline) = three_lanes().await;
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
         insert(&bed, 6..9).await;
         let rename = format!("ALTER PUBLICATION {PUBLICATION} RENAME TO renamed");
-        bed.publisher().await.run(&rename).await;
+        bed.run_on_publisher(&rename).await;
         insert(&bed, 9..12).await;
         bed.write(
             config.text("publisher", "publication", "renamed"),
             "walbraid",
         );
-        pipeline.start_producer();
-        pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+        pipeline.spawn_producer().expect(&[CARRYING, SLOT_IN_USE]);
         pipeline.catch_up().await;
         let count = bed.subscriber().await.value("SELECT count(*) FROM t").await;
         assert_eq!(count, "12");
@@ -89,7 +84,7 @@ mod long {
     #[tokio::test]
     async fn expired_lanes_are_resumed_only_if_they_were_read() {
         let (bed, _, mut pipeline) = three_lanes().await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         let slot = "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name";
         let confirmed = bed
             .publisher()
@@ -101,19 +96,15 @@ mod long {
              FROM walbraid.lanes"
         );
         let subscriber = bed.subscriber().await;
-        until("all lanes are read", PATIENCE, async || {
-            subscriber.holds(&read).await.then_some(())
-        })
-        .await;
+        subscriber.await_true(&read).await;
         for lane in 0..3 {
             bed.topic.empty(lane).await;
         }
         insert(&bed, 6..9).await;
         pipeline.start_producer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
 
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         insert(&bed, 11..12).await;
         let lsn = bed
             .publisher()

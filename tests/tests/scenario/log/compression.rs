@@ -9,9 +9,7 @@ mod long {
     /// Uncompressed, the backlog is 320 MB. It compresses by more than 200 to 1.
     #[tokio::test]
     async fn a_highly_compressible_backlog_is_read_in_bounded_memory() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")
-            .await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v text)").await;
         let mut pipeline = bed.set_up(&bed.config()).await;
         let publisher = bed.publisher().await;
         publisher
@@ -35,17 +33,14 @@ mod long {
 
     /// Random values, then 320 MB of repetitive ones, then random ones again.
     async fn read_at_a_distance(partitions: u32) {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
-            .await;
+        let bed = Bed::bare_with("CREATE TABLE t (id serial PRIMARY KEY, v text)").await;
         let mut config = bed.config();
         config
             .set("kafka", "partitions", partitions)
             .set("kafka", "batch.num.messages", 2)
             .text("lanes", "key", "id")
             .set("consumer", "memory_bytes", 16 << 20);
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let mut pipeline = bed.produce_with(&config).await;
         let publisher = bed.publisher().await;
         let random =
             "(SELECT string_agg(gen_random_uuid()::text, '') FROM generate_series(1, 200))";
@@ -65,7 +60,7 @@ mod long {
         config.text("kafka", "bootstrap.servers", &proxy.address());
         bed.write(&config, "walbraid");
         pipeline.start_consumer();
-        pipeline.run(&["wait", "--timeout", "300"]).await.expect(0);
+        pipeline.succeed(&["wait", "--timeout", "300"]).await;
 
         assert!(pipeline.consumer().count_in_log(event("fetch_widened")) >= 2);
         let bytes = peak_resident_bytes(pipeline.consumer().pid()).unwrap();

@@ -123,15 +123,13 @@ async fn stop_processes(bed: &Bed, processes: [Process; 3]) {
 }
 
 async fn replicate_row(bed: &Bed, pipeline: &Pipeline) {
-    let publisher = bed.publisher().await;
-    publisher.run("INSERT INTO t DEFAULT VALUES").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    bed.run_on_publisher("INSERT INTO t DEFAULT VALUES").await;
+    pipeline.catch_up_equal(&bed).await;
 }
 
 /// Runs a command that must succeed, also in its background threads. Returns its output.
 async fn run_command(pipeline: &Pipeline, arguments: &[&str]) -> String {
-    let outcome = pipeline.run(arguments).await.expect(0);
+    let outcome = pipeline.succeed(arguments).await;
     assert!(!outcome.stderr.contains("panicked"), "{}", outcome.stderr);
     outcome.stdout
 }
@@ -146,8 +144,7 @@ async fn count_events(bed: &Bed) -> usize {
 }
 
 async fn check_every_reader(lanes: i32) {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let pipeline = bed.set_up(&configure(&bed, lanes)).await;
     let processes = start_processes(&pipeline);
     pipeline.catch_up().await;
@@ -199,7 +196,7 @@ async fn check_every_reader(lanes: i32) {
     assert_eq!(count_events(&bed).await, 3);
 
     // The copy's chunks follow foreign records in the snapshot topic.
-    bed.subscriber().await.run("DELETE FROM t").await;
+    bed.run_on_subscriber("DELETE FROM t").await;
     run_command(&pipeline, &["resync", "public.t", "--yes"]).await;
     replicate_row(&bed, &pipeline).await;
     stop_processes(&bed, processes).await;
@@ -210,8 +207,7 @@ async fn check_every_reader(lanes: i32) {
 
 #[tokio::test]
 async fn an_undecodable_record_with_the_streams_key_is_an_error_and_no_panic() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let mut pipeline = bed.pipeline().await;
     replicate_row(&bed, &pipeline).await;
     let records = bed.topic.records().await;
@@ -222,10 +218,7 @@ async fn an_undecodable_record_with_the_streams_key_is_an_error_and_no_panic() {
 
     writer.write_all(place, &[records[0].key()]).await;
     let consumer = pipeline.consumer().expect_in_log(SKIPPING);
-    for message in [
-        consumer.stops(33).await,
-        pipeline.run(&["tail"]).await.stops(33),
-    ] {
+    for message in [consumer.stops(33).await, pipeline.fail(33, &["tail"]).await] {
         assert!(message.contains("cannot be decoded"), "{message}");
     }
     // The producer needs only its own records.
@@ -234,7 +227,7 @@ async fn an_undecodable_record_with_the_streams_key_is_an_error_and_no_panic() {
     publisher.run("INSERT INTO t DEFAULT VALUES").await;
     bed.until_confirmed(&publisher.value("SELECT pg_current_wal_flush_lsn()").await)
         .await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
 }
 
 mod long {

@@ -18,15 +18,12 @@ const CHANGES: &[&str] = &[
 #[tokio::test]
 async fn a_table_changes_in_any_way_whatever_compatibility_its_subject_had() {
     for level in ["BACKWARD", "FULL_TRANSITIVE"] {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
         let registry = &bed.stack.addresses.registry_url;
         let subject = format!("{}.public.t", bed.topic.name);
         let mut pipeline = bed.pipeline().await;
         // A table is marked until the subscriber has repeated the DDL.
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_event("table_out_of_sync");
         pipeline
             .producer()
             .expect_in_log(event("table_replaced").with("table public.t "));
@@ -41,8 +38,6 @@ async fn a_table_changes_in_any_way_whatever_compatibility_its_subject_had() {
             publisher.run(&insert).await;
             publisher.run(&format!("UPDATE {table} SET id = id")).await;
         }
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }

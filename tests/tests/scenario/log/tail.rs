@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::run;
+use walbraid_tests::text::AssertText;
 
 fn without_databases(bed: &Bed) -> PathBuf {
     bed.write(
@@ -37,8 +38,7 @@ async fn tail(config: &Path, options: &[&str]) -> Vec<Value> {
 
 #[tokio::test]
 async fn changes_are_printed_with_their_names_and_values() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         r#"CREATE TABLE t (id int PRIMARY KEY, "a ""b" text, f float8, b bytea);
            CREATE TABLE big (id int PRIMARY KEY, v text);
            ALTER TABLE big ALTER v SET STORAGE EXTERNAL"#,
@@ -78,10 +78,7 @@ async fn changes_are_printed_with_their_names_and_values() {
         .await
         .expect(0)
         .stdout;
-    assert!(
-        text.contains("  DELETE public.t old={id=1}\n") && text.contains("TRUNCATE"),
-        "{text}"
-    );
+    text.assert_has(&["  DELETE public.t old={id=1}\n", "TRUNCATE"]);
     assert!(!text.contains("big") && !text.contains('\x1b'), "{text}");
 }
 
@@ -92,8 +89,7 @@ mod long {
 
     #[tokio::test]
     async fn lanes_are_merged_searched_and_followed_across_producer_restarts() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut settings = bed.config();
         let mut pipeline = bed.set_up(&settings).await;
         let (config, publisher) = (without_databases(&bed), bed.publisher().await);

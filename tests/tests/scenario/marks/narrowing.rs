@@ -52,7 +52,7 @@ async fn only_values_that_change_mark_their_table() {
         .lines()
         .map(|line| line.split(" | ").collect())
         .collect();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     for (side, session, scale) in [(0, &publisher, 6), (1, &subscriber, 2)] {
         let column = |(number, case): (usize, &Vec<&str>)| format!(", c{number} {}", case[side]);
         let columns: String = cases.iter().enumerate().map(column).collect();
@@ -126,8 +126,7 @@ async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
              UPDATE quote SET price = 0.004321, note = repeat('x', 3000000)",
         )
         .await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
     let mut pipeline = bed.not_set_up(bed.config().text("metrics", "listen", &address.to_string()));
     pipeline.start_consumer();
     until_metric(address, "1").await;
@@ -146,8 +145,7 @@ async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
     let mut config = bed.config();
     config.text("consumer", "allow_narrowing", "public.quote.price");
     let mut pipeline = bed.not_set_up(&config);
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     publisher.run("UPDATE quote SET price = 0.001").await;
     pipeline.catch_up().await;
     let declared = status(&pipeline).await;

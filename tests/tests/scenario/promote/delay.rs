@@ -3,7 +3,8 @@
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::clients::Client;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
+use walbraid_tests::wait::eventually;
 use walbraid_tests::workspace::walbraid;
 
 use crate::promote::{await_topic, replicate_everything, start};
@@ -23,19 +24,19 @@ fn read_commands(heading: &str) -> &'static str {
 }
 
 async fn read_status(pipeline: &Pipeline) -> Value {
-    serde_json::from_str(&pipeline.run(&["status", "--json"]).await.expect(0).stdout).unwrap()
+    pipeline.succeed(&["status", "--json"]).await.json()
 }
 
 #[tokio::test]
 async fn the_guide_recovers_a_dropped_table_from_a_delayed_subscriber() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher
         .run("CREATE TABLE orders (id serial PRIMARY KEY); INSERT INTO orders DEFAULT VALUES")
         .await;
     let mut config = replicate_everything(&bed);
     let mut pipeline = start(&bed, &config).await;
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     config
         .text("consumer", "delay", "1h")
         .write(&pipeline.config);
@@ -55,14 +56,14 @@ async fn the_guide_recovers_a_dropped_table_from_a_delayed_subscriber() {
         (&"healthy".into(), &0.into())
     );
     assert_eq!(subscriber.value("SELECT count(*) FROM orders").await, "1");
-    pipeline.run(&["check"]).await.expect(0);
+    pipeline.succeed(&["check"]).await;
     for command in [&["verify"][..], &["cutover"], &["schema", "apply", "--yes"]] {
-        let refusal = pipeline.run(command).await.stops(2);
+        let refusal = pipeline.fail(2, command).await;
         assert!(refusal.contains("To lift the delay"), "{refusal}");
     }
-    pipeline.run(&["consume", "--until=FF/0"]).await.stops(31);
+    pipeline.fail(31, &["consume", "--until=FF/0"]).await;
 
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     let (client, program) = (Client::find("pg_dump").await, walbraid());
     let variables = [
         ("PROGRAM", program.to_str().unwrap()),
@@ -77,27 +78,22 @@ async fn the_guide_recovers_a_dropped_table_from_a_delayed_subscriber() {
         client.shell(&script, &variables).await.expect(0).stdout
     };
     let found = follow(&read_commands("## Undo a mistake").replace("2026-", "2020-")).await;
-    assert!(
-        found.contains("DROP TABLE") && !found.contains("INSERT"),
-        "{found}"
-    );
+    found.assert_has(&["DROP TABLE"]);
+    found.assert_lacks(&["INSERT"]);
     let lsn = found.split('"').nth(1).unwrap();
     follow(&read_commands("### Bring the rows back").replace("0/5A3C1ED8", lsn)).await;
     follow(read_commands("#### Restore a dropped table")).await;
     assert_eq!(publisher.value("SELECT count(*) FROM orders").await, "50");
-    assert!(
-        subscriber
-            .holds("SELECT to_regclass('later') IS NULL")
-            .await
-    );
+    subscriber
+        .assert_true("SELECT to_regclass('later') IS NULL")
+        .await;
 
     config
         .text("consumer", "delay", "0")
         .write(&pipeline.config);
     pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.run(&["promote", "--until", lsn]).await.stops(2);
+    pipeline.catch_up_equal(&bed).await;
+    pipeline.fail(2, &["promote", "--until", lsn]).await;
     pipeline.terminate().await;
 }
 
@@ -107,7 +103,7 @@ mod long {
     #[tokio::test]
     async fn each_transaction_is_applied_after_the_delay_and_the_topic_must_outlast_it() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY, at timestamptz DEFAULT now())")
             .await;
         subscriber
@@ -122,34 +118,31 @@ mod long {
         for id in 0..30 {
             publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
         }
-        let waited = pipeline.run(&["wait"]).await.expect(0).stderr;
+        let waited = pipeline.succeed(&["wait"]).await.stderr;
         assert!(waited.contains("To lift the delay"), "{waited}");
         let is_late = "SELECT count(*) = 30 AND min(arrived - at) >= '3 s' FROM t";
-        assert!(subscriber.holds(is_late).await);
+        subscriber.assert_true(is_late).await;
 
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         publisher.run("INSERT INTO t VALUES (30)").await;
-        until("the lag exceeds the delay", PATIENCE, async || {
+        eventually("the lag exceeds the delay", async || {
             let status = read_status(&pipeline).await;
             let mut lanes = status["lanes"].as_array().unwrap().iter();
-            lanes
-                .any(|lane| lane["lag_ms"].as_u64() > Some(0))
-                .then_some(())
+            lanes.any(|lane| lane["lag_ms"].as_u64() > Some(0))
         })
         .await;
         bed.topic.configure("retention.ms", "3600000").await;
-        until("check refuses the retention", PATIENCE, async || {
+        eventually("check refuses the retention", async || {
             let check = pipeline.run(&["check", "--set=consumer.delay=2h"]).await;
-            (check.code != 0 && check.stdout.contains("delay is 2h")).then_some(())
+            check.code != 0 && check.stdout.contains("delay is 2h")
         })
         .await;
         let two_way = "--set=publisher.origin=none";
-        let refusal = pipeline.run(&["consume", two_way]).await.expect(2).stderr;
+        let refusal = pipeline.exit_with(2, &["consume", two_way]).await.stderr;
         assert!(refusal.contains("consumer.delay"), "{refusal}");
         let refusal = pipeline
-            .run(&["promote", two_way, "--set=consumer.delay=0"])
-            .await
-            .stops(2);
+            .fail(2, &["promote", two_way, "--set=consumer.delay=0"])
+            .await;
         assert!(refusal.contains("walbraid help two-way"), "{refusal}");
         pipeline.terminate().await;
     }
@@ -157,7 +150,7 @@ mod long {
     #[tokio::test]
     async fn a_time_stops_all_lanes_before_the_same_transaction() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE t (tenant int PRIMARY KEY)").await;
         let mut config = bed.config();
         config
@@ -176,55 +169,43 @@ mod long {
         publisher.run("DELETE FROM t").await;
         stop_when_read(&bed, &mut pipeline).await;
         let range = ["tail", "--since", &times[3], "--until", &times[9], "--json"];
-        assert_eq!(
-            pipeline.run(&range).await.expect(0).stdout.lines().count(),
-            6
-        );
-        let deletes = pipeline
-            .run(&["tail", "--operation=DELETE", "--json"])
+        assert_eq!(pipeline.succeed(&range).await.stdout.lines().count(), 6);
+        let mistake = pipeline
+            .succeed(&["tail", "--operation=DELETE", "--json"])
             .await
-            .expect(0);
-        let mistake: Value = serde_json::from_str(&deletes.stdout).unwrap();
+            .json();
 
         let rows = "SELECT (count(*), max(tenant)) FROM t";
         for _ in 0..2 {
-            pipeline
-                .run(&["consume", "--until", &times[17]])
-                .await
-                .expect(0);
+            pipeline.succeed(&["consume", "--until", &times[17]]).await;
             assert_eq!(subscriber.value(rows).await, "(17,16)");
         }
+        pipeline.fail(2, &["consume", "--until", &times[16]]).await;
         pipeline
-            .run(&["consume", "--until", &times[16]])
-            .await
-            .stops(2);
-        pipeline
-            .run(&["promote", "--until", "2026-05-01 08:30"])
-            .await
-            .expect(2);
+            .exit_with(2, &["promote", "--until", "2026-05-01 08:30"])
+            .await;
         let lsn = mistake["commit_lsn"].as_str().unwrap();
-        pipeline.run(&["promote", "--until", lsn]).await.expect(0);
+        pipeline.succeed(&["promote", "--until", lsn]).await;
         assert_eq!(subscriber.value(rows).await, "(40,39)");
     }
 
     #[tokio::test]
     async fn a_target_beyond_the_topic_is_a_gap_until_the_producer_has_written_it() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.set_up(&bed.config()).await;
         publisher.run("INSERT INTO t VALUES (1)").await;
         let now = publisher.value("SELECT clock_timestamp()").await;
         let report = pipeline
-            .run(&["promote", "--until", &now])
+            .exit_with(8, &["promote", "--until", &now])
             .await
-            .expect(8)
             .stdout;
         assert!(report.contains("[--accept gap]"), "{report}");
         publisher.run("DELETE FROM t").await;
         pipeline.start_producer();
         stop_when_read(&bed, &mut pipeline).await;
-        pipeline.run(&["promote", "--until", &now]).await.expect(0);
+        pipeline.succeed(&["promote", "--until", &now]).await;
         assert_eq!(subscriber.value("TABLE t").await, "1");
     }
 
@@ -241,17 +222,14 @@ mod long {
         publisher.run("DELETE FROM t").await;
         pipeline.start_producer();
         stop_when_read(&bed, &mut pipeline).await;
-        let refusal = pipeline
-            .run(&["consume", "--until", &target])
-            .await
-            .stops(4);
+        let refusal = pipeline.fail(4, &["consume", "--until", &target]).await;
         assert!(refusal.contains("not at the target: public.t"), "{refusal}");
     }
 
     #[tokio::test]
     async fn a_forwarded_transaction_with_an_old_time_does_not_hide_an_applied_mistake() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.pipeline_with(&bed.config()).await;
         publisher.run("INSERT INTO t VALUES (1)").await;
@@ -271,18 +249,18 @@ mod long {
         }
         pipeline.catch_up().await;
         let after = publisher.value("SELECT clock_timestamp()").await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         publisher.run("INSERT INTO t VALUES (3)").await;
         stop_when_read(&bed, &mut pipeline).await;
 
         let assert_past = async |command: &str| {
-            let refusal = pipeline.run(&[command, "--until", &before]).await.stops(2);
+            let refusal = pipeline.fail(2, &[command, "--until", &before]).await;
             assert!(refusal.contains("already past the target"), "{refusal}");
         };
         assert_past("consume").await;
         assert_past("promote").await;
         let promote = ["promote", "--until", &after];
-        pipeline.run(&promote).await.expect(0);
+        pipeline.succeed(&promote).await;
         assert_eq!(subscriber.value("SELECT array_agg(id) FROM t").await, "{2}");
         // A sealed promotion is checked too.
         assert_past("promote").await;

@@ -37,8 +37,7 @@ mod long {
         for is_via_root in [false, true] {
             let bed = Bed::new().await.bare();
             let runner = RecipeRunner::new(Client::find("pg_dump").await, RECIPES);
-            let publisher = bed.publisher().await;
-            let subscriber = bed.subscriber().await;
+            let (publisher, subscriber) = bed.sessions().await;
             let option = format!("publish_via_partition_root = {is_via_root}");
             let publish = format!("ALTER PUBLICATION walbraid_shop SET ({option})");
             publisher
@@ -54,25 +53,20 @@ mod long {
             let mut pipeline =
                 bed.not_set_up(config.text("publisher", "publication", "walbraid_shop"));
             config.write(&runner.locate("walbraid.toml"));
-            pipeline
-                .run(&["setup", "--create-schema=all"])
-                .await
-                .expect(0);
-            pipeline.start_producer();
-            pipeline.start_consumer();
+            pipeline.succeed(&["setup", "--create-schema=all"]).await;
+            pipeline.start();
             pipeline.catch_up().await;
             application.stop().await;
             migrate(&publisher, HISTORY).await;
             pipeline.catch_up().await;
-            assert_eq!(
-                subscriber.value("SELECT sum(cents) FROM events").await,
-                "5050.00"
-            );
+            subscriber
+                .assert_value("SELECT sum(cents) FROM events", "5050.00")
+                .await;
             runner
                 .run_shell(&runner.read("walbraid verify", &[]), &[])
                 .await;
-            pipeline.run(&["schema", "diff"]).await.expect(0);
-            pipeline.run(&["status", "--strict"]).await.expect(0);
+            pipeline.succeed(&["schema", "diff"]).await;
+            pipeline.succeed(&["status", "--strict"]).await;
 
             publisher.run("DROP TABLE visits").await;
             assert_has(&pipeline.consumer().stops(26).await, &["it is an archive"]);

@@ -46,7 +46,7 @@ mod long {
             "CREATE PUBLICATION {PUBLICATION} FOR TABLE
              shop.ledger_accounts, shop.ledger_entries, shop.ledger_audit, shop.ledger_totals"
         );
-        bed.publisher().await.run(&publish).await;
+        bed.run_on_publisher(&publish).await;
     }
 
     async fn copy(runner: &RecipeRunner, bed: &Bed, words: &str) {
@@ -88,9 +88,7 @@ mod long {
             .run_shell(&runner.read("schema apply", &answers), &[])
             .await;
 
-        let subscriber = bed.subscriber().await;
-        subscriber
-            .run("CREATE FUNCTION one() RETURNS int RETURN 1")
+        bed.run_on_subscriber("CREATE FUNCTION one() RETURNS int RETURN 1")
             .await;
         let restore = runner.read("ALTER ROUTINE", &[("…", "one")]);
         runner.run_sql(&bed.subscriber_url, &restore).await;
@@ -98,7 +96,7 @@ mod long {
 
     /// A repair keeps the values of a column that only the subscriber has.
     async fn repair(bed: &Bed, pipeline: &Pipeline) {
-        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "--all", "--yes"]).await;
         pipeline.catch_up().await;
         let subscriber = bed.subscriber().await;
         let damage = "ALTER TABLE shop.ledger_entries ADD note text";
@@ -107,7 +105,7 @@ mod long {
                       UPDATE shop.ledger_entries SET note = 'ours', account = 2 WHERE id = 1";
         subscriber.run(damage).await;
         let repair = ["verify", "--repair", "--yes"];
-        pipeline.run(&repair).await.expect(0);
+        pipeline.succeed(&repair).await;
         let select = "SELECT (account, note) FROM shop.ledger_entries WHERE id = 1";
         assert_eq!(subscriber.value(select).await, "(1,ours)");
     }
@@ -162,13 +160,13 @@ mod long {
         copy(runner, bed, "rows.dump").await;
         let is_kept = "SELECT last_value = 1000000 AND tgenabled = 'D'
                        FROM shop.ledger_entries_id_seq, pg_trigger WHERE tgname = 'idle'";
-        assert!(subscriber.holds(is_kept).await);
+        subscriber.assert_true(is_kept).await;
     }
 
     async fn tear_down(bed: &Bed, pipeline: &mut Pipeline) {
         pipeline.terminate().await;
         bed.publisher().await.until_free(&bed.name).await;
-        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        pipeline.succeed(&["teardown", "--yes"]).await;
     }
 
     #[tokio::test]
@@ -176,7 +174,7 @@ mod long {
         let programs = Client::find("pg_dump").await;
         let bed = bed_for(&programs).await.bare();
         let runner = RecipeRunner::new(programs, RECIPES);
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE USER shop_owner PASSWORD 'secret'").await;
         let create = "CREATE SCHEMA shop AUTHORIZATION shop_owner";
         publisher
@@ -192,12 +190,11 @@ mod long {
         publish(&runner, &bed).await;
         copy(&runner, &bed, "--no-owner").await;
         grant(&runner, &bed).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.consumer().expect_in_log("outbox");
         pipeline.consumer().expect_in_log("unverified");
         pipeline.catch_up().await;
-        pipeline.run(&["verify"]).await.expect(0);
+        pipeline.succeed(&["verify"]).await;
         add_outbox(&runner, &bed).await;
         repair(&bed, &pipeline).await;
         fan_out(&runner, &bed).await;
@@ -205,10 +202,9 @@ mod long {
         tear_down(&bed, &mut pipeline).await;
 
         copy_into_existing_tables(&runner, &bed, &subscriber).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.consumer().expect_in_log("unverified");
-        pipeline.run(&["verify"]).await.expect(0);
+        pipeline.succeed(&["verify"]).await;
         tear_down(&bed, &mut pipeline).await;
         tokio::join!(application.stop(), neighbor.stop());
         neighbor.assert_definitions_unchanged().await;

@@ -77,22 +77,22 @@ mod long {
         application.await_batch_job().await;
         let pipeline = bed.set_up(&config).await;
         let is_tracked = "SELECT count(DISTINCT relation) = 5 FROM walbraid.delete_triggers";
-        assert!(subscriber.holds(is_tracked).await);
+        subscriber.assert_true(is_tracked).await;
         runner
             .run_sql(url, &runner.read("expired_deletes", &[]))
             .await;
         remove_orphan(&runner, &bed).await;
         application.await_batch_job().await;
-        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        pipeline.succeed(&["teardown", "--yes"]).await;
         application.assert_definitions_unchanged().await;
 
         // Without its processes, the database is like a restored copy.
-        pipeline.run(&["setup"]).await.expect(0);
-        assert!(subscriber.holds(is_tracked).await);
+        pipeline.succeed(&["setup"]).await;
+        subscriber.assert_true(is_tracked).await;
         subscriber.run(MIGRATION_SCHEMAS).await;
         runner.run_sql(url, &runner.read("DROP TRIGGER", &[])).await;
         let is_removed = "SELECT count(*) = 0 FROM pg_namespace WHERE nspname ~ '^walbraid'";
-        assert!(subscriber.holds(is_removed).await);
+        subscriber.assert_true(is_removed).await;
         application.stop().await;
         application.assert_definitions_unchanged().await;
         runner.finish();

@@ -162,7 +162,7 @@ mod long {
         let mut config = replicate_everything(&bed);
         config.text("publisher", "keyless_tables", "full");
         let mut pipeline = start(&bed, &config).await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         config.text("consumer", "delay", "1h");
         config.write(&runner.locate("walbraid.toml"));
         let mut recovery = Recovery {
@@ -176,9 +176,7 @@ mod long {
         recovery.restore_table(&mut application).await;
 
         recovery.pipeline.start_consumer();
-        recovery.pipeline.catch_up().await;
-        recovery.bed.assert_equal().await;
-        recovery.pipeline.terminate().await;
+        recovery.pipeline.finish_equal(&recovery.bed).await;
         recovery.runner.finish();
     }
 }

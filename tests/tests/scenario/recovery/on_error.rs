@@ -6,7 +6,7 @@ use walbraid_tests::log::{LogPattern, event};
 use walbraid_tests::process::{Process, await_route};
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::{LANE, TARGET};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int)";
 const REFUSE: &str = "ALTER TABLE t ADD CONSTRAINT small CHECK (v < 10)";
@@ -39,21 +39,14 @@ fn waiting(bed: &Bed) -> Config {
     config
 }
 
-async fn eventually(session: &Session, sql: &str) {
-    until(sql, PATIENCE, async || {
-        session.holds(sql).await.then_some(())
-    })
-    .await;
-}
-
 /// Waits until the process serves this value of a gauge of lane 0.
 pub(crate) async fn await_gauge(process: &Process, name: &str, value: u8) {
     let series = format!("walbraid_consumer_{name}{{");
     let ending = format!("lane=\"0\"}} {value}");
-    until(&format!("{name} is {value}"), PATIENCE, async || {
+    eventually(&format!("{name} is {value}"), async || {
         let text = await_route(process, "/metrics", 200).await;
         let is_it = |line: &str| line.starts_with(&series) && line.ends_with(&ending);
-        text.lines().any(is_it).then_some(())
+        text.lines().any(is_it)
     })
     .await;
 }
@@ -65,7 +58,7 @@ async fn await_attempts(subscriber: &Session, attempts: u32) {
          WHERE lane = (SELECT max(lane) FROM probe.history WHERE state = 'stopped')
            AND state = 'stopped'"
     );
-    eventually(subscriber, &sql).await;
+    subscriber.await_true(&sql).await;
 }
 
 /// Since its first stop, each lane has been stopped without a break and with one `since`.
@@ -97,9 +90,8 @@ async fn await_stop(pipeline: &Pipeline, subscriber: &Session, text: &str) -> St
 
 #[tokio::test]
 async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repair() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let bed = Bed::bare_with(TABLE).await;
+    let (publisher, subscriber) = bed.sessions().await;
     let pipeline = bed.set_up(&waiting(&bed)).await;
     subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
     let mut process = Process::start(&pipeline.config, &["run"]);
@@ -112,8 +104,8 @@ async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repa
     let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
     bed.until_confirmed(&lsn).await;
     await_attempts(&subscriber, 3).await;
-    pipeline.run(&["status", "--check"]).await.expect(4);
-    pipeline.run(&["wait", "--timeout", "1"]).await.expect(4);
+    pipeline.exit_with(4, &["status", "--check"]).await;
+    pipeline.exit_with(4, &["wait", "--timeout", "1"]).await;
     await_gauge(&process, "stopped", 1).await;
     await_gauge(&process, "running", 0).await;
     assert_steady(&subscriber).await;
@@ -135,16 +127,14 @@ async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repa
 
 #[tokio::test]
 async fn a_lane_that_waits_for_a_lock_is_retrying_in_the_metrics() {
-    let bed = Bed::new().await.bare();
-    bed.both(&format!("{TABLE}; INSERT INTO t VALUES (1, 1)"))
-        .await;
+    let bed = Bed::bare_with(&format!("{TABLE}; INSERT INTO t VALUES (1, 1)")).await;
     let mut config = serving(&bed);
     config.set("consumer", "lock_timeout_ms", 300);
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline.consumer().expect(&[TARGET]);
     let holder = bed.subscriber().await;
     holder.run("BEGIN; SELECT FROM t FOR UPDATE").await;
-    bed.publisher().await.run("UPDATE t SET v = 2").await;
+    bed.run_on_publisher("UPDATE t SET v = 2").await;
     await_gauge(pipeline.consumer(), "retrying", 1).await;
     holder.run("COMMIT").await;
     await_gauge(pipeline.consumer(), "retrying", 0).await;
@@ -153,8 +143,7 @@ async fn a_lane_that_waits_for_a_lock_is_retrying_in_the_metrics() {
 
 #[tokio::test]
 async fn a_lane_that_loses_its_session_at_each_attempt_is_retrying() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let subscriber = bed.subscriber().await;
     let mut pipeline = bed.pipeline().await;
     pipeline.consumer().expect(&[LANE]);
@@ -163,11 +152,10 @@ async fn a_lane_that_loses_its_session_at_each_attempt_is_retrying() {
         CREATE TRIGGER hang_up BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION hang_up();
         ALTER TABLE t ENABLE ALWAYS TRIGGER hang_up";
     subscriber.run(hang_up).await;
-    bed.publisher()
-        .await
-        .run("INSERT INTO t VALUES (1, 1)")
+    bed.run_on_publisher("INSERT INTO t VALUES (1, 1)").await;
+    subscriber
+        .await_true("SELECT state = 'retrying' FROM walbraid.lanes")
         .await;
-    eventually(&subscriber, "SELECT state = 'retrying' FROM walbraid.lanes").await;
     subscriber.run("DROP TRIGGER hang_up ON t").await;
     pipeline.catch_up().await;
     pipeline.reason_of("running").await;
@@ -183,9 +171,8 @@ mod long {
 
     #[tokio::test]
     async fn a_restart_that_meets_the_same_error_keeps_the_time_of_the_stop() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed = Bed::bare_with(TABLE).await;
+        let (publisher, subscriber) = bed.sessions().await;
         subscriber.run(REFUSE).await;
         let mut pipeline = bed.pipeline().await;
         publisher.run("INSERT INTO t VALUES (1, 20)").await;
@@ -193,22 +180,19 @@ mod long {
         let message = pipeline.consumer().stops(27).await;
         assert!(message.contains("restart the consumer"), "{message}");
         let first = subscriber.value(SINCE).await;
-        pipeline.start_consumer();
-        pipeline.consumer().stops(27).await;
+        pipeline.spawn_consumer().stops(27).await;
         assert_eq!(subscriber.value(SINCE).await, first);
 
         // The next transaction violates the same constraint, which is a new stop.
         let widen = format!("{ACCEPT}, ADD CONSTRAINT small CHECK (v < 25)");
         subscriber.run(&widen).await;
-        pipeline.start_consumer();
-        pipeline.consumer().stops(27).await;
+        pipeline.spawn_consumer().stops(27).await;
         assert_ne!(subscriber.value(SINCE).await, first);
     }
 
     #[tokio::test]
     async fn retries_in_dependency_order_keep_the_time_of_the_stop() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let subscriber = bed.subscriber().await;
         let mut config = bed.config();
         config
@@ -219,10 +203,7 @@ mod long {
             .consumer()
             .expect_in_log(event("lane_stopped").with("is_confined=true"));
         subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
-        bed.publisher()
-            .await
-            .run("INSERT INTO t VALUES (1, 20)")
-            .await;
+        bed.run_on_publisher("INSERT INTO t VALUES (1, 20)").await;
         await_attempts(&subscriber, 3).await;
         assert_steady(&subscriber).await;
         pipeline.terminate().await;
@@ -230,9 +211,8 @@ mod long {
 
     #[tokio::test]
     async fn a_standby_takes_over_a_stop_of_several_lanes_without_a_break() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed = Bed::bare_with(TABLE).await;
+        let (publisher, subscriber) = bed.sessions().await;
         let mut config = waiting(&bed);
         config.set("kafka", "partitions", 3);
         let mut pipeline = bed.pipeline_with(&config).await;
@@ -247,13 +227,13 @@ mod long {
         let mut second = Process::start(&pipeline.config, &["consume"]);
         second.expect_in_log(waits());
         await_attempts(&subscriber, 4).await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         second.wait_for_log(waits()).await;
         assert_steady(&subscriber).await;
         subscriber.run(ACCEPT).await;
         pipeline.catch_up().await;
         let all_run = "SELECT bool_and(state = 'running') FROM walbraid.lanes";
-        eventually(&subscriber, all_run).await;
+        subscriber.await_true(all_run).await;
         bed.assert_equal().await;
         second.terminate().await;
     }
@@ -272,16 +252,13 @@ mod long {
         subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
         let large = "INSERT INTO t SELECT i, i, repeat('x', 20000) FROM generate_series(1, 3000) i;
             INSERT INTO last VALUES (1)";
-        bed.publisher().await.run(large).await;
+        bed.run_on_publisher(large).await;
         await_attempts(&subscriber, 3).await;
         assert_steady(&subscriber).await;
         let holder = bed.subscriber().await;
         holder.run("BEGIN; INSERT INTO last VALUES (1)").await;
         subscriber.run(ACCEPT).await;
-        pipeline
-            .consumer()
-            .wait_for_log(event("lane_resumed"))
-            .await;
+        pipeline.consumer().await_event("lane_resumed").await;
         holder.run("ROLLBACK").await;
         pipeline.catch_up().await;
         assert_eq!(pipeline.consumer().count_in_log(waits()), 1);
@@ -290,31 +267,29 @@ mod long {
 
     #[tokio::test]
     async fn skip_resync_mark_synced_and_schema_apply_need_no_restart() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed = Bed::bare_with(TABLE).await;
+        let (publisher, subscriber) = bed.sessions().await;
         let mut pipeline = bed.pipeline_with(&waiting(&bed)).await;
         let consumer = pipeline.consumer();
         consumer
             .expect_in_log(waits())
-            .expect_in_log(event("table_out_of_sync"));
+            .expect_event("table_out_of_sync");
         subscriber.run("INSERT INTO t VALUES (1, 0), (2, 0)").await;
         publisher.run("INSERT INTO t VALUES (1, 1)").await;
         publisher.run("INSERT INTO t VALUES (2, 2)").await;
         let reason = await_stop(&pipeline, &subscriber, "t_pkey").await;
         let (_, lsn) = reason.split_once("walbraid skip --lsn ").unwrap();
-        let skipped = pipeline.run(&["skip", "--lsn", lsn]).await.expect(0).stdout;
+        let skipped = pipeline.succeed(&["skip", "--lsn", lsn]).await.stdout;
         assert!(skipped.contains("continues by itself"), "{skipped}");
 
         let next = format!(
             "SELECT state = 'stopped' AND reason NOT LIKE '%--lsn {lsn}' FROM walbraid.lanes"
         );
-        eventually(&subscriber, &next).await;
-        let cleared = pipeline.run(&["mark-synced", "--all"]).await.expect(0);
+        subscriber.await_true(&next).await;
+        let cleared = pipeline.succeed(&["mark-synced", "--all"]).await;
         assert!(cleared.stdout.contains("cleared"), "{}", cleared.stdout);
-        pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.succeed(&["resync", "t", "--yes"]).await;
+        pipeline.catch_up_equal(&bed).await;
         let stopped = "SELECT count(*) FROM walbraid.conflicts";
         assert_eq!(subscriber.value(stopped).await, "2");
 
@@ -323,17 +298,16 @@ mod long {
             .await;
         publisher.run("CREATE INDEX ON t (w)").await;
         await_stop(&pipeline, &subscriber, "\"w\"").await;
-        pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+        pipeline.succeed(&["schema", "apply", "--yes"]).await;
         pipeline.catch_up().await;
-        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.succeed(&["schema", "diff"]).await;
 
         subscriber.run("INSERT INTO t VALUES (4, 0)").await;
         publisher.run("INSERT INTO t VALUES (4, 4)").await;
         await_stop(&pipeline, &subscriber, "t_pkey").await;
-        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "--all", "--yes"]).await;
         pipeline.consumer().expect(&[LANE]);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
         assert_eq!(pipeline.consumer().count_in_log(waits()), 4);
         pipeline.terminate().await;
     }
@@ -341,18 +315,18 @@ mod long {
     #[tokio::test]
     async fn teardown_refuses_a_waiting_consumer_which_exits_if_the_stream_is_gone() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let mut pipeline = bed.pipeline_with(&waiting(&bed)).await;
         pipeline.consumer().expect_in_log(waits());
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 1)"))
             .await;
         await_stop(&pipeline, &subscriber, "does not exist").await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         publisher.until_free(&bed.name).await;
         pipeline.consumer().wait_for_log(waits()).await;
         for _ in 0..5 {
-            pipeline.run(&["teardown", "--yes"]).await.stops(31);
+            pipeline.fail(31, &["teardown", "--yes"]).await;
         }
         // The schema can go while the consumer records its next attempt.
         let unrecorded = event("conflicts_not_recorded");
@@ -363,8 +337,7 @@ mod long {
 
     #[tokio::test]
     async fn a_role_without_privileges_waits_for_its_grants() {
-        let bed = Bed::new().await.bare();
-        bed.both(&format!("{TABLE}; CREATE TABLE owned ()")).await;
+        let bed = Bed::bare_with(&format!("{TABLE}; CREATE TABLE owned ()")).await;
         let subscriber = bed.subscriber().await;
         let role = role(&bed, &subscriber, "t").await;
         let url = (bed.subscriber_url).replace("postgres@", &format!("{role}:{role}@"));
@@ -374,8 +347,7 @@ mod long {
         let privilege = "SET ON PARAMETER session_replication_role";
         let revoke = format!("{HISTORY}; {parameter} REVOKE {privilege} FROM {role}");
         subscriber.run(&revoke).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.consumer().expect_in_log(waits());
         await_stop(&pipeline, &subscriber, "session_replication_role").await;
         await_attempts(&subscriber, 2).await;
@@ -388,10 +360,7 @@ mod long {
         subscriber
             .run(&format!("REVOKE INSERT ON t FROM {role}"))
             .await;
-        bed.publisher()
-            .await
-            .run("INSERT INTO t VALUES (1, 1)")
-            .await;
+        bed.run_on_publisher("INSERT INTO t VALUES (1, 1)").await;
         await_stop(&pipeline, &subscriber, "permission denied for table t").await;
         subscriber
             .run(&format!("GRANT INSERT ON t TO {role}"))
@@ -403,9 +372,8 @@ mod long {
 
     #[tokio::test]
     async fn a_refused_schema_change_and_a_failed_deferred_statement_are_retried() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed = Bed::bare_with(TABLE).await;
+        let (publisher, subscriber) = bed.sessions().await;
         let mut config = replicating(&bed);
         let mut pipeline = bed
             .set_up(config.text("consumer", "on_error", "wait"))
@@ -416,16 +384,17 @@ mod long {
                    'SELECT nextval(''public.attempts'') / n FROM public.divisor'
             FROM walbraid.streams";
         subscriber.run(deferred).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline
             .consumer()
             .expect_in_log(waits())
-            .expect_in_log(event("deferred_ddl_failed"));
-        eventually(&subscriber, "SELECT last_value >= 2 FROM attempts").await;
+            .expect_event("deferred_ddl_failed");
+        subscriber
+            .await_true("SELECT last_value >= 2 FROM attempts")
+            .await;
         subscriber.run("UPDATE divisor SET n = 1").await;
         let is_done = "SELECT NOT EXISTS (TABLE walbraid.deferred_ddl)";
-        eventually(&subscriber, is_done).await;
+        subscriber.await_true(is_done).await;
         assert_eq!(
             pipeline
                 .consumer()
@@ -443,7 +412,7 @@ mod long {
         assert_steady(&subscriber).await;
         subscriber.run("DROP POLICY own ON t").await;
         pipeline.catch_up().await;
-        assert!(subscriber.holds("SELECT v = 1e12 FROM t").await);
+        subscriber.assert_true("SELECT v = 1e12 FROM t").await;
         assert_eq!(pipeline.consumer().count_in_log(waits()), 1);
         pipeline.terminate().await;
     }

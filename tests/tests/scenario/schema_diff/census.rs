@@ -110,7 +110,7 @@ mod long {
             let fixtures = super::super::mutations::create_each_fixture();
             bed.both(&fixtures).await;
             let pipeline = bed.not_set_up(&bed.config());
-            pipeline.run(&["schema", "diff"]).await.expect(0);
+            pipeline.succeed(&["schema", "diff"]).await;
         }
         let mut obsolete = read_census();
         obsolete.retain(|(column, _)| !matched.contains(column));

@@ -3,9 +3,9 @@
 pub(crate) mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
-    use walbraid_tests::log::event;
     use walbraid_tests::process::{Outcome, run_under};
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::text::AssertText;
 
     const SHOP: &str = include_str!("create_schema/shop.sql");
     const PRESENT: &str = "CREATE SCHEMA lib; CREATE TYPE lib.mood AS ENUM ('sad', 'glad');
@@ -63,7 +63,7 @@ pub(crate) mod long {
         let pg_dump = Client::find("pg_dump").await;
         for via_root in [true, false] {
             let bed = bed(&pg_dump).await.bare();
-            let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+            let (publisher, subscriber) = bed.sessions().await;
             publisher.run(SHOP).await;
             publisher
                 .run(&format!(
@@ -73,30 +73,22 @@ pub(crate) mod long {
             subscriber.run(PRESENT).await;
             let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
             let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
-            assert!(
-                warnings.contains("unwanted_key") && warnings.contains("unwanted_trigger"),
-                "{warnings}"
-            );
-            assert!(warnings.contains("lib.sort_key"), "{warnings}");
+            warnings.assert_has(&["unwanted_key", "unwanted_trigger", "lib.sort_key"]);
             // Only string bodies refer to lib.inner_key and to the extension that it calls.
             assert!(subscriber.holds("SELECT lib.sort_key('a') = 'A000'").await);
             let is_minimal = "SELECT to_regclass('secondary') IS NULL
                 AND to_regclass('customers_pkey') IS NOT NULL
                 AND to_regnamespace('private') IS NULL AND to_regtype('hstore') IS NULL";
-            assert!(subscriber.holds(is_minimal).await);
+            subscriber.assert_true(is_minimal).await;
             let again = create(&pg_dump, &pipeline).await.expect(0).stdout;
             assert!(again.contains("already set up"), "{again}");
-            pipeline.start_producer();
-            pipeline.start_consumer();
-            pipeline
-                .producer()
-                .expect_in_log(event("no_replica_identity"));
-            pipeline.consumer().expect_in_log(event("no_usable_index"));
-            pipeline.catch_up().await;
-            bed.assert_equal().await;
+            pipeline.start();
+            pipeline.producer().expect_event("no_replica_identity");
+            pipeline.consumer().expect_event("no_usable_index");
+            pipeline.catch_up_equal(&bed).await;
             assert_same_definitions(&bed).await;
 
-            pipeline.consumer.take().unwrap().terminate().await;
+            pipeline.terminate_consumer().await;
             publisher
                 .run(
                     "CREATE TABLE later (id serial PRIMARY KEY, c int UNIQUE REFERENCES customers);
@@ -105,13 +97,11 @@ pub(crate) mod long {
                 )
                 .await;
             create(&pg_dump, &pipeline).await.expect(0);
-            pipeline.start_consumer();
             pipeline
-                .consumer()
-                .expect_in_log(event("table_out_of_sync"))
-                .expect_in_log(event("no_usable_index"));
-            pipeline.catch_up().await;
-            bed.assert_equal().await;
+                .spawn_consumer()
+                .expect_event("table_out_of_sync")
+                .expect_event("no_usable_index");
+            pipeline.catch_up_equal(&bed).await;
             assert_same_definitions(&bed).await;
             pipeline.terminate().await;
         }
@@ -121,7 +111,7 @@ pub(crate) mod long {
     async fn an_ordinary_role_can_repeat_a_run_that_failed_halfway() {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher.run(SHOP).await;
         for number in 0..60 {
             publisher
@@ -150,11 +140,9 @@ pub(crate) mod long {
             "{}",
             failed.stderr
         );
-        assert!(
-            subscriber
-                .holds("SELECT to_regclass('t0') IS NOT NULL AND to_regclass('t59') IS NULL")
-                .await
-        );
+        subscriber
+            .assert_true("SELECT to_regclass('t0') IS NOT NULL AND to_regclass('t59') IS NULL")
+            .await;
         subscriber.run("DROP TABLE t59_u_key").await;
         create(&pg_dump, &pipeline).await.expect(0);
         assert_same_definitions(&bed).await;
@@ -197,7 +185,7 @@ pub(crate) mod long {
             (SELECT string_agg(attname, '' ORDER BY attnum) FROM pg_attribute
              WHERE attrelid = 'child'::regclass AND attnum > 0))";
         let bed = Bed::new().await.bare();
-        bed.publisher().await.run(SCHEMA).await;
+        bed.run_on_publisher(SCHEMA).await;
         let pipeline = bed.not_set_up(&bed.config());
         let setup = ["setup", "--create-schema"];
         let outcome = run_under(&[("PATH", "/nonexistent")], &pipeline.config, &setup).await;
@@ -213,28 +201,26 @@ pub(crate) mod long {
     async fn a_failed_run_names_the_functions_that_it_has_made_invokers() {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await.bare();
-        bed.publisher()
-            .await
-            .run(
-                "CREATE FUNCTION gap(int, int) RETURNS float8 IMMUTABLE SECURITY DEFINER
+        bed.run_on_publisher(
+            "CREATE FUNCTION gap(int, int) RETURNS float8 IMMUTABLE SECURITY DEFINER
                      RETURN $1 - $2;
                  CREATE OPERATOR <-> (function = gap, leftarg = int, rightarg = int);
                  CREATE TABLE t (id int PRIMARY KEY, g float8 DEFAULT (1 <-> 2))",
-            )
-            .await;
-        bed.subscriber().await.run("CREATE TYPE t AS ENUM ()").await;
+        )
+        .await;
+        bed.run_on_subscriber("CREATE TYPE t AS ENUM ()").await;
         let outcome = create(&pg_dump, &bed.not_set_up(&bed.config())).await;
         assert_ne!(outcome.code, 0);
-        for text in ["cannot create table", "security_definer_removed"] {
-            assert!(outcome.stderr.contains(text), "{}", outcome.stderr);
-        }
+        outcome
+            .stderr
+            .assert_has(&["cannot create table", "security_definer_removed"]);
     }
 
     #[tokio::test]
     async fn no_role_gains_a_privilege() {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let role = &bed.name;
         publisher
             .run(&format!(
@@ -250,9 +236,7 @@ pub(crate) mod long {
             .await;
         let pipeline = bed.not_set_up(&bed.config());
         let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
-        for text in ["SECURITY INVOKER", "public.stamp()"] {
-            assert!(warnings.contains(text), "{warnings}");
-        }
+        warnings.assert_has(&["SECURITY INVOKER", "public.stamp()"]);
         let gains = "SELECT has_function_privilege('public', 'stamp()', 'EXECUTE')
             OR has_function_privilege('public', 'citext_hash(citext)', 'EXECUTE')
             OR has_type_privilege('public', 'secret', 'USAGE')
@@ -268,7 +252,7 @@ pub(crate) mod long {
     #[tokio::test]
     async fn ordinary_tables_need_no_pg_dump_and_accept_the_published_columns() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let has_lists = "SELECT current_setting('server_version_num')::int >= 150000";
         let has_lists = publisher.holds(has_lists).await;
         let list = if has_lists { "(id)" } else { "" };
@@ -291,7 +275,7 @@ pub(crate) mod long {
         assert_eq!(subscriber.holds(is_optional).await, has_lists);
         let is_inherited = "SELECT NOT attislocal FROM pg_attribute
             WHERE attrelid = 'child'::regclass AND attname = 'b'";
-        assert!(subscriber.holds(is_inherited).await);
+        subscriber.assert_true(is_inherited).await;
     }
 
     /// Replaces the deferred statements by those that release 0.2.0 stored for table `m`.
@@ -309,7 +293,7 @@ pub(crate) mod long {
     async fn indexes_that_are_attached_at_the_same_time_become_valid() {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run(
                 "CREATE TABLE m (k int UNIQUE) PARTITION BY LIST (k);
@@ -335,11 +319,8 @@ pub(crate) mod long {
                  ALTER EVENT TRIGGER early ENABLE ALWAYS; ALTER EVENT TRIGGER late ENABLE ALWAYS",
             )
             .await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline
-            .producer()
-            .expect_in_log(event("no_replica_identity"));
+        pipeline.start();
+        pipeline.producer().expect_event("no_replica_identity");
         pipeline.catch_up().await;
         assert_same_definitions(&bed).await;
     }

@@ -2,7 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     const TABLES: &str = "
     CREATE TYPE state AS ENUM ('x', 'y', 'z'); CREATE TYPE pair AS (p int, q int);
@@ -30,9 +30,8 @@ mod long {
                      WHERE schemaname = 'public'";
         let subscriber = bed.subscriber().await;
         subscriber.run(&subscriber.value(clear).await).await;
-        pipeline.run(&["setup"]).await.expect(0);
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.succeed(&["setup"]).await;
+        pipeline.start();
         pipeline.producer().expect_in_log("");
         pipeline.consumer().expect_in_log("");
         pipeline.catch_up().await;
@@ -41,11 +40,10 @@ mod long {
 
     async fn assert_repaired(bed: &Bed, mut pipeline: Pipeline) {
         pipeline
-            .run(&["schema", "apply", "--yes", "--allow-drop"])
-            .await
-            .expect(0);
+            .succeed(&["schema", "apply", "--yes", "--allow-drop"])
+            .await;
         pipeline.catch_up().await;
-        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.succeed(&["schema", "diff"]).await;
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
@@ -54,7 +52,7 @@ mod long {
     async fn a_reused_label_or_attribute_name_brings_a_copy_after_a_manual_migration() {
         let bed = Bed::new().await.bare();
         let pipeline = start(&bed, TABLES, "off").await;
-        bed.publisher().await.run(MIGRATION).await;
+        bed.run_on_publisher(MIGRATION).await;
         assert_repaired(&bed, pipeline).await;
     }
 
@@ -62,13 +60,11 @@ mod long {
     async fn a_reused_label_or_attribute_name_brings_a_copy_after_an_unseen_migration() {
         let bed = Bed::new().await.bare();
         let pipeline = start(&bed, TABLES, "replicate").await;
-        bed.publisher()
-            .await
-            .run(&format!("SET event_triggers = off; {MIGRATION}"))
+        bed.run_on_publisher(&format!("SET event_triggers = off; {MIGRATION}"))
             .await;
-        until("the audit has reported all three", PATIENCE, async || {
+        eventually("the audit has reported all three", async || {
             let status = pipeline.run(&["status"]).await.stdout;
-            (status.matches("UNSEEN DDL").count() == 3).then_some(())
+            status.matches("UNSEEN DDL").count() == 3
         })
         .await;
         assert_repaired(&bed, pipeline).await;
@@ -83,7 +79,7 @@ mod long {
             CREATE TABLE rest PARTITION OF t DEFAULT; INSERT INTO t SELECT generate_series(1, 40);
             CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1)";
         let mut pipeline = start(&bed, tables, "off").await;
-        pipeline.consumer.take().unwrap().terminate().await;
+        pipeline.terminate_consumer().await;
         let migration = "
             ALTER TABLE t DETACH PARTITION low; ALTER TABLE t DETACH PARTITION rest;
             CREATE TABLE high PARTITION OF t FOR VALUES FROM (20) TO (30);
@@ -92,13 +88,12 @@ mod long {
             ALTER TABLE t ATTACH PARTITION low FOR VALUES FROM (0) TO (10);
             ALTER TABLE t ATTACH PARTITION rest DEFAULT;
             ALTER TABLE u RENAME TO u2; CREATE VIEW u AS TABLE u2";
-        bed.publisher().await.run(migration).await;
+        bed.run_on_publisher(migration).await;
         let refusal = pipeline.run(&["schema", "apply", "--yes"]).await.stderr;
         assert!(refusal.contains("Add --allow-drop to empty"), "{refusal}");
         let apply = ["schema", "apply", "--yes", "--allow-drop", "--timeout=0"];
-        pipeline.run(&apply).await.expect(0);
-        pipeline.start_consumer();
-        pipeline.consumer().expect_in_log("");
+        pipeline.succeed(&apply).await;
+        pipeline.spawn_consumer().expect_in_log("");
         pipeline.catch_up().await;
         assert_repaired(&bed, pipeline).await;
     }

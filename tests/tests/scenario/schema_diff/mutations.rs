@@ -84,7 +84,7 @@ struct MutationRun<'a> {
 
 impl<'a> MutationRun<'a> {
     async fn prepare(bed: &'a Bed, pg_dump: &'a Client) -> Self {
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let major = "SELECT current_setting('server_version_num')::int / 10000";
         let major: u32 = publisher.value(major).await.parse().unwrap();
         let mut mutations = read_mutations();
@@ -183,7 +183,7 @@ impl<'a> MutationRun<'a> {
             },
         );
         let apply = ["schema", "apply", "--yes", "--allow-drop"];
-        let output = pipeline.run(&apply).await.expect(7).stdout;
+        let output = pipeline.exit_with(7, &apply).await.stdout;
         let left = output.lines().filter(|line| line.starts_with("-- left: "));
         let left = Vec::from_iter(left.map(str::to_owned));
         let (dumped, diff) = tokio::join!(self.compare_dumps(), read_diff(&pipeline));
@@ -237,7 +237,6 @@ fn each_exception_is_in_the_manual() {
 }
 
 mod long {
-    use walbraid_tests::log::event;
     use walbraid_tests::stack::Stack;
 
     use super::*;
@@ -286,9 +285,7 @@ mod long {
             (differs && !reported).then_some("neither replicated nor reported")
         });
         run.finish();
-        pipeline
-            .producer()
-            .expect_in_log(event("no_replica_identity"));
+        pipeline.producer().expect_event("no_replica_identity");
         pipeline.terminate().await;
     }
 }

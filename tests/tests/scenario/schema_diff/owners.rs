@@ -12,10 +12,10 @@ const CUTOVER: [&str; 4] = ["cutover", "--verify", "--quiet-period", "0"];
 async fn prepare(bed: &Bed, schema: &str) -> Pipeline {
     let name = |sql: &str| sql.replace('@', &bed.name);
     bed.both(&name("CREATE ROLE @_app")).await;
-    bed.publisher().await.run(&name(schema)).await;
+    bed.run_on_publisher(&name(schema)).await;
     let role = "CREATE ROLE @ LOGIN BYPASSRLS PASSWORD 'secret' IN ROLE @_app;
         GRANT CREATE ON DATABASE @ TO @; ALTER ROLE @ SET session_replication_role = replica";
-    bed.subscriber().await.run(&name(role)).await;
+    bed.run_on_subscriber(&name(role)).await;
     let mut config = bed.config();
     config
         .text(
@@ -30,8 +30,7 @@ async fn prepare(bed: &Bed, schema: &str) -> Pipeline {
 }
 
 async fn start(pipeline: &mut Pipeline) {
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.consumer().expect_in_log("origin");
     pipeline.catch_up().await;
 }
@@ -47,18 +46,18 @@ async fn the_objects_of_a_superuser_are_created_and_reported() {
         CREATE TABLE ext.given (id serial PRIMARY KEY); ALTER TABLE ext.given OWNER TO @_app;
         INSERT INTO ext.kept (mail) VALUES ('a')";
     let mut pipeline = prepare(&bed, schema).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-    let refusal = pipeline.run(&SETUP).await.stops(12);
+    let (publisher, subscriber) = bed.sessions().await;
+    let refusal = pipeline.fail(12, &SETUP).await;
     let (_, statement) = refusal.split_once("Statement: ").unwrap();
     subscriber.run(statement.split_once(';').unwrap().0).await;
-    let warnings = pipeline.run(&SETUP).await.expect(0).stderr;
+    let warnings = pipeline.succeed(&SETUP).await.stderr;
     assert_has(&warnings, &["owner_not_set", "postgres", "schema ext"]);
     let is_assigned = format!(
         "SELECT tableowner = '{}_app' AND NOT has_schema_privilege(tableowner, 'ext', 'CREATE')
          FROM pg_tables WHERE tablename = 'given'",
         bed.name
     );
-    assert!(subscriber.holds(&is_assigned).await);
+    subscriber.assert_true(&is_assigned).await;
 
     start(&mut pipeline).await;
     pipeline.consumer().expect_in_log("owner");
@@ -66,13 +65,13 @@ async fn the_objects_of_a_superuser_are_created_and_reported() {
         INSERT INTO later.t DEFAULT VALUES";
     publisher.run(later).await;
     pipeline.catch_up().await;
-    let diff = pipeline.run(&["schema", "diff"]).await.expect(0).stdout;
+    let diff = pipeline.succeed(&["schema", "diff"]).await.stdout;
     assert_has(&diff, &["not compared: the owner postgres", "schema later"]);
     subscriber.run("DROP TABLE ext.given").await;
-    pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+    pipeline.succeed(&["schema", "apply", "--yes"]).await;
     pipeline.catch_up().await;
-    pipeline.run(&["status", "--strict"]).await.expect(0);
-    pipeline.run(&CUTOVER).await.expect(0);
+    pipeline.succeed(&["status", "--strict"]).await;
+    pipeline.succeed(&CUTOVER).await;
     pipeline.await_end().await;
 }
 
@@ -88,7 +87,7 @@ async fn the_code_of_an_ordinary_role_lends_no_privileges_until_it_has_its_owner
         CREATE VIEW s.above AS TABLE s.v; GRANT SELECT ON s.above TO @_app";
     let mut pipeline = prepare(&bed, schema).await;
     let (subscriber, role) = (bed.subscriber().await, &bed.name);
-    let warnings = pipeline.run(&SETUP).await.expect(0).stderr;
+    let warnings = pipeline.succeed(&SETUP).await.stderr;
     let remedy = format!("CREATE ROLE {role}_other; GRANT {role}_other TO {role};");
     assert_has(&warnings, &["owner_not_set", "view s.v", &remedy]);
     let access = format!(
@@ -99,15 +98,15 @@ async fn the_code_of_an_ordinary_role_lends_no_privileges_until_it_has_its_owner
     assert_eq!(subscriber.value(&access).await, "postgres f f f");
 
     start(&mut pipeline).await;
-    pipeline.run(&["status", "--strict"]).await.expect(0);
+    pipeline.succeed(&["status", "--strict"]).await;
     let apply = ["schema", "apply", "--yes"];
-    let left = pipeline.run(&apply).await.expect(7).stdout;
+    let left = pipeline.exit_with(7, &apply).await.stdout;
     assert!(left.contains(&remedy) && !left.contains("ALTER "), "{left}");
     assert_eq!(subscriber.value(&access).await, "postgres f f f");
-    assert_has(&pipeline.run(&CUTOVER).await.expect(8).stdout, &[&remedy]);
+    assert_has(&pipeline.exit_with(8, &CUTOVER).await.stdout, &[&remedy]);
 
     subscriber.run(&remedy).await;
-    pipeline.run(&apply).await.expect(0);
+    pipeline.succeed(&apply).await;
     assert_eq!(differences(&pipeline).await, [""; 0]);
     let restored = format!("{role}_other t t t");
     assert_eq!(subscriber.value(&access).await, restored);
@@ -120,8 +119,8 @@ async fn setup_names_the_owner_of_a_walbraid_schema_that_its_role_cannot_use() {
     let pipeline = prepare(&bed, "CREATE TABLE t (id int PRIMARY KEY)").await;
     let as_owner = format!("--set=subscriber.url={}", bed.subscriber_url);
     let setup = [SETUP[0], SETUP[1], &as_owner];
-    pipeline.run(&setup).await.expect(0);
-    let refusal = pipeline.run(&["setup"]).await.stops(12);
+    pipeline.succeed(&setup).await;
+    let refusal = pipeline.fail(12, &["setup"]).await;
     assert_has(&refusal, &["Use role postgres", "`walbraid check`"]);
     let report = pipeline.run(&["check"]).await.stdout;
     assert_has(&report, &["GRANT USAGE ON SCHEMA walbraid"]);

@@ -66,7 +66,7 @@ async fn create(session: &Session, random: &mut StdRng) -> String {
 async fn check(bed: &Bed, rounds: u64) {
     let setting = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = setting("WALBRAID_SEED").unwrap_or(1);
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     // With replicated DDL, the subscriber's own objects would be no difference.
     let pipeline = bed.not_set_up(&bed.config().without(&["ddl.mode"]));
     let mut failures = Vec::new();

@@ -1,6 +1,7 @@
 //! The edges of the comparison: objects without a schema, kinds that it lacks, and excepted tables.
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::text::AssertText;
 
 use super::{NONE, differences};
 
@@ -8,13 +9,12 @@ const CUTOVER: [&str; 3] = ["cutover", "--quiet-period", "0"];
 
 #[tokio::test]
 async fn a_switch_is_not_safe_while_the_subscriber_would_behave_differently() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY REFERENCES t);
          CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
     )
     .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let has_schemas = "SELECT current_setting('server_version_num')::int >= 150000";
     if publisher.holds(has_schemas).await {
         let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR TABLES IN SCHEMA public");
@@ -26,28 +26,26 @@ async fn a_switch_is_not_safe_while_the_subscriber_would_behave_differently() {
     let grant = "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO pg_monitor";
     publisher.run(&format!("{trigger}; {grant}")).await;
     subscriber.run("ALTER TABLE c DISABLE TRIGGER ALL").await;
-    let refused = pipeline.run(&CUTOVER).await.expect(8).stdout;
-    for text in [
+    let refused = pipeline.exit_with(8, &CUTOVER).await.stdout;
+    refused.assert_has(&[
         "default privileges",
         "internal triggers",
         "event trigger audit",
-    ] {
-        assert!(refused.contains(text), "{refused}");
-    }
-    pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+    ]);
+    pipeline.succeed(&["schema", "apply", "--yes"]).await;
     assert!(
         subscriber
             .try_rows("INSERT INTO c VALUES (1)")
             .await
             .is_err()
     );
-    let verdict = pipeline.run(&["schema", "diff"]).await.expect(0).stdout;
+    let verdict = pipeline.succeed(&["schema", "diff"]).await.stdout;
     let expected = "not compared: event trigger audit, which the subscriber lacks\n\
                     The compared objects are equal, but those above were not compared.\n";
     assert_eq!(verdict, expected);
-    pipeline.run(&CUTOVER).await.expect(8);
+    pipeline.exit_with(8, &CUTOVER).await;
     subscriber.run(trigger).await;
-    let safe = pipeline.run(&CUTOVER).await.expect(0).stdout;
+    let safe = pipeline.succeed(&CUTOVER).await.stdout;
     assert!(safe.contains("not compared: event trigger audit"), "{safe}");
     pipeline.await_end().await;
 }
@@ -67,10 +65,10 @@ mod long {
              DROP PUBLICATION {PUBLICATION};
              CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES EXCEPT (TABLE private, p)"
         );
-        bed.publisher().await.run(&schema).await;
+        bed.run_on_publisher(&schema).await;
         let mut pipeline = bed.pipeline().await;
         assert_eq!(differences(&pipeline).await, NONE);
-        pipeline.run(&CUTOVER).await.expect(0);
+        pipeline.succeed(&CUTOVER).await;
         pipeline.await_end().await;
     }
 }

@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Pipeline;
+    use walbraid_tests::text::AssertText;
 
     use crate::ddl::migrate;
     use crate::schema_map::{MappedStream, SharedSubscriber};
@@ -111,13 +112,11 @@ mod long {
 
         other.run(REPLACE).await;
         let message = second.consumer().stops(SUBSCRIBER_SHAPE).await;
-        for part in [
+        message.assert_has(&[
             "function priv.tax",
             "in schema billing",
             "subscriber.schemas",
-        ] {
-            assert!(message.contains(part), "{message}");
-        }
+        ]);
         publisher.run("INSERT INTO t VALUES (2)").await;
         first.catch_up().await;
         let subscriber = shared.bed.subscriber().await;
@@ -176,7 +175,7 @@ mod long {
         assert!(script.contains("Another stream uses"), "{script}");
         other.run("INSERT INTO t VALUES (2)").await;
         second.catch_up().await;
-        assert!(subscriber.holds("SELECT tax = 2 FROM orders.t").await);
+        subscriber.assert_true("SELECT tax = 2 FROM orders.t").await;
         second.terminate().await;
     }
 
@@ -227,19 +226,16 @@ mod long {
         let ticket = "INSERT INTO t VALUES (10)\nALTER TABLE t ADD k ticket";
         migrate(&other, ticket).await;
         second.catch_up().await;
-        assert!(subscriber.holds("SELECT k = 1 FROM orders.t").await);
+        subscriber.assert_true("SELECT k = 1 FROM orders.t").await;
         shared.assert_decoys_unchanged().await;
 
         let rename = "ALTER SCHEMA priv RENAME TO tools";
         publisher.run(rename).await;
         let message = first.consumer().stops(SUBSCRIBER_SHAPE).await;
-        for part in ["cannot rename schema \"priv\"", "in schema orders"] {
-            assert!(message.contains(part), "{message}");
-        }
+        message.assert_has(&["cannot rename schema \"priv\"", "in schema orders"]);
         subscriber.run(rename).await;
         first.start_consumer();
-        first.catch_up().await;
-        first.terminate().await;
+        first.finish().await;
         second.terminate().await;
     }
 
@@ -251,13 +247,13 @@ mod long {
             ("closed", "REVOKE ALL ON SCHEMA public FROM PUBLIC"),
         ] {
             let stream = shared.add_stream(&[("public", target)]).await;
-            stream.bed.publisher().await.run(sql).await;
+            stream.bed.run_on_publisher(sql).await;
             let create = format!("CREATE SCHEMA {target}");
-            shared.bed.subscriber().await.run(&create).await;
+            shared.bed.run_on_subscriber(&create).await;
             let mut config = stream.replicating();
             config.text("ddl", "grants", "replicate");
             let pipeline = stream.bed.set_up(&config).await;
-            pipeline.run(&["schema", "diff"]).await.expect(0);
+            pipeline.succeed(&["schema", "diff"]).await;
         }
     }
 }

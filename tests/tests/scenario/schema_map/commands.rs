@@ -1,9 +1,8 @@
 //! The commands use the subscriber's names, and leave decoys and the other stream alone.
 
 mod long {
-    use serde_json::{Value, json};
+    use serde_json::json;
     use walbraid_tests::bed::Pipeline;
-    use walbraid_tests::log::event;
 
     use crate::promote::{self, await_topic};
     use crate::schema_map::{MappedStream, SharedSubscriber};
@@ -22,17 +21,16 @@ mod long {
     const CUTOVER: [&str; 4] = ["cutover", "--verify", "--quiet-period", "0"];
 
     async fn start(stream: &MappedStream, sequences: &str) -> Pipeline {
-        stream.bed.publisher().await.run(OBJECTS).await;
+        stream.bed.run_on_publisher(OBJECTS).await;
         let mut config = stream.replicating();
         config.text("sequences", "mode", sequences);
         promote::start(&stream.bed, &config).await
     }
 
     async fn inspect_and_repair(billing: &MappedStream, pipeline: &Pipeline) {
-        let status = pipeline.run(&["status", "--json"]).await.stdout;
-        let status: Value = serde_json::from_str(&status).unwrap();
+        let status = pipeline.run(&["status", "--json"]).await.json();
         assert_eq!(status["schema_map"], json!({"public": "billing"}));
-        let checked = pipeline.run(&["check"]).await.expect(0).stdout;
+        let checked = pipeline.succeed(&["check"]).await.stdout;
         assert!(!checked.contains("mood"), "{checked}");
         for command in [
             &["verify", "--table", "public.t"][..],
@@ -40,7 +38,7 @@ mod long {
             &["mark-synced", "public.t"],
             &["conflicts", "--table", "public.t"],
         ] {
-            let refusal = pipeline.run(command).await.stops(2);
+            let refusal = pipeline.fail(2, command).await;
             assert!(refusal.contains("name: billing.t"), "{refusal}");
         }
 
@@ -48,12 +46,12 @@ mod long {
         let damage = "UPDATE billing.t SET note = 'x' WHERE id = 1; DELETE FROM billing.parted";
         subscriber.run(damage).await;
         let verify = ["verify", "--table", "billing.t"];
-        let found = pipeline.run(&verify).await.expect(7).stdout;
+        let found = pipeline.exit_with(7, &verify).await.stdout;
         assert!(!found.contains("were not compared"), "{found}");
         let repair = [&verify[..], &["--repair", "--yes"]].concat();
-        pipeline.run(&repair).await.expect(0);
+        pipeline.succeed(&repair).await;
         let resync = ["resync", "--yes", "billing.parted"];
-        let requested = pipeline.run(&resync).await.expect(0).stdout;
+        let requested = pipeline.succeed(&resync).await.stdout;
         assert!(requested.contains("billing.leaf"), "{requested}");
         pipeline.catch_up().await;
     }
@@ -65,10 +63,10 @@ mod long {
             CREATE FUNCTION tally() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM public.t';
             CREATE MATERIALIZED VIEW tallied AS SELECT tally()";
         publisher.run(create).await;
-        let report = pipeline.run(&CUTOVER).await.expect(8).stdout;
+        let report = pipeline.exit_with(8, &CUTOVER).await.stdout;
         assert!(report.contains("tally() keeps the publisher's"), "{report}");
         let accepting = [&CUTOVER[..], &["--accept=schema:map"]].concat();
-        let report = pipeline.run(&accepting).await.expect(8).stdout;
+        let report = pipeline.exit_with(8, &accepting).await.stdout;
         assert!(report.contains("this stream's: public.t."), "{report}");
         let is_filled = "SELECT ispopulated FROM pg_matviews WHERE matviewname = 'tallied'";
         assert!(!billing.bed.subscriber().await.holds(is_filled).await);
@@ -82,26 +80,25 @@ mod long {
         let subscriber = SharedSubscriber::new(OBJECTS).await;
         let billing = subscriber.add_stream(&[("public", "billing")]).await;
         let mut pipeline = start(&billing, "replicate").await;
-        pipeline.consumer().expect_in_log(event("retry_started"));
+        pipeline.consumer().expect_event("retry_started");
         // The switch ends the producer's session to drop the slot.
-        pipeline.producer().expect_in_log(event("retry_started"));
+        pipeline.producer().expect_event("retry_started");
         let commands = ["pause", "switch", "resume"];
         let commands = commands.map(|step| format!("--set=cutover.{step}_command=true"));
         let mut switch = vec!["cutover", "--switch", "--set=cutover.pause_limit=60s"];
         switch.extend(commands.iter().map(String::as_str));
-        let refused = pipeline.run(&switch).await.expect(8).stdout;
+        let refused = pipeline.exit_with(8, &switch).await.stdout;
         assert!(refused.contains("[--accept schema:map]"), "{refused}");
 
         let insert = "INSERT INTO t (note) VALUES ('c')";
-        billing.bed.publisher().await.run(insert).await;
+        billing.bed.run_on_publisher(insert).await;
         switch.push("--accept=schema:map");
-        pipeline.run(&switch).await.expect(0);
+        pipeline.succeed(&switch).await;
         let client = billing.bed.subscriber().await;
         client.run("SET search_path = billing").await;
-        assert_eq!(
-            client.value(&format!("{insert} RETURNING id > 3")).await,
-            "t"
-        );
+        client
+            .assert_value(&format!("{insert} RETURNING id > 3"), "t")
+            .await;
         assert_eq!(client.value("SELECT count(*) FROM t").await, "4");
         subscriber.assert_decoys_unchanged().await;
     }
@@ -137,24 +134,23 @@ mod long {
         assert_eq!(target.value(state).await, "(3,70,3)");
 
         let insert = "INSERT INTO t (note) VALUES ('d'), ('e')";
-        orders.bed.publisher().await.run(insert).await;
+        orders.bed.run_on_publisher(insert).await;
         await_topic(&orders.bed).await;
-        second.producer.take().unwrap().terminate().await;
-        second.consumer.take().unwrap().terminate().await;
+        second.terminate_producer().await;
+        second.terminate_consumer().await;
         let promote = ["promote", &orders.bed.lose_publisher()];
         let report = second.run(&promote).await.expect(0).stdout;
         assert!(report.contains("search_path"), "{report}");
         assert!(!report.contains("billing"), "{report}");
         let is_advanced = "SELECT nextval('orders.t_id_seq') > 1000
             AND nextval('orders.ticket') > 1000 AND (TABLE orders.total) = 4";
-        assert!(target.holds(is_advanced).await);
+        target.assert_true(is_advanced).await;
         assert_eq!(target.value(state).await, "(3,70,3)");
 
         first.await_end().await;
-        assert_eq!(
-            target.value("SELECT sum(id) FROM billing.parted").await,
-            "3"
-        );
+        target
+            .assert_value("SELECT sum(id) FROM billing.parted", "3")
+            .await;
         subscriber.assert_decoys_unchanged().await;
     }
 }

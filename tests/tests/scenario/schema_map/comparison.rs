@@ -3,7 +3,6 @@
 mod long {
     use serde_json::Value;
     use walbraid_tests::bed::Pipeline;
-    use walbraid_tests::log::event;
 
     use crate::ddl::capture::drift::wait_for_drift;
     use crate::ddl::commands::assert_has;
@@ -44,10 +43,10 @@ mod long {
         let subscriber = shared.bed.subscriber().await;
         let billing = shared.add_stream(&[("public", "billing")]).await;
         let shop = shared.add_stream(&[("orders", "shop")]).await;
-        billing.bed.publisher().await.run(BILLING).await;
+        billing.bed.run_on_publisher(BILLING).await;
         let view = write_view("orders", "orders");
         let tables = format!("{SHOP}; {view}");
-        shop.bed.publisher().await.run(&tables).await;
+        shop.bed.run_on_publisher(&tables).await;
 
         // The view cannot be translated, so it gets no statement.
         let second = shop.bed.not_set_up(&shop.config());
@@ -74,7 +73,7 @@ mod long {
         config.set("ddl", "accepted_drift", r#"["index billing.local_*"]"#);
         billing.bed.not_set_up(&config).run(&APPLY).await.expect(0);
         let mut first = billing.bed.pipeline_with(&config).await;
-        first.consumer().expect_in_log(event("schema_drift"));
+        first.consumer().expect_event("schema_drift");
         first.catch_up().await;
         let by_hand = "
             CREATE UNIQUE INDEX local_id ON billing.t (id);
@@ -104,11 +103,9 @@ mod long {
         let diff = read_diff(&second, 7).await;
         assert_eq!(diff["differences"][0]["name"], "shop.extra", "{diff}");
         assert_eq!(diff["differences"].as_array().unwrap().len(), 1, "{diff}");
-        assert!(
-            subscriber
-                .holds("SELECT to_regtype('citext') IS NOT NULL")
-                .await
-        );
+        subscriber
+            .assert_true("SELECT to_regtype('citext') IS NOT NULL")
+            .await;
         shared.assert_decoys_unchanged().await;
     }
 }

@@ -46,7 +46,7 @@ mod long {
 
     async fn migrate(stream: &MappedStream, sql: &str) {
         let as_owner = format!("SET ROLE {}_app; {sql}", stream.bed.name);
-        stream.bed.publisher().await.run(&as_owner).await;
+        stream.bed.run_on_publisher(&as_owner).await;
     }
 
     async fn add_service(subscriber: &SharedSubscriber) -> MappedStream {
@@ -57,7 +57,7 @@ mod long {
             "DROP PUBLICATION everything; CREATE USER {name}_app;
              GRANT CREATE ON SCHEMA public TO {name}_app"
         );
-        stream.bed.publisher().await.run(&prepare).await;
+        stream.bed.run_on_publisher(&prepare).await;
         migrate(&stream, TABLES).await;
         stream
     }

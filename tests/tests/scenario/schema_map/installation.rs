@@ -41,7 +41,7 @@ mod long {
                  SET ROLE {owner}; {ITEMS}",
                 bed.name
             );
-            bed.publisher().await.run(&application).await;
+            bed.run_on_publisher(&application).await;
             let map = format!("--set=subscriber.schemas=public={}", quote(target));
             let options = ["--goal=replica", "--owner", owner, &map];
             Self {
@@ -68,7 +68,7 @@ mod long {
                  INSERT INTO items ({column}) VALUES (7)",
                 self.owner
             );
-            self.bed.publisher().await.run(&migration).await;
+            self.bed.run_on_publisher(&migration).await;
             run(&self.stream.file, &["wait"]).await.expect(0);
             let sum = format!("SELECT sum({column}) FROM {}", self.items);
             assert_eq!(subscriber.value(&sum).await, "7");
@@ -127,7 +127,7 @@ mod long {
                 "SELECT NOT has_table_privilege('{}', $name${}$name$, 'SELECT, INSERT, DELETE')",
                 own.bed.name, other.items
             );
-            assert!(subscriber.holds(&is_apart).await);
+            subscriber.assert_true(&is_apart).await;
         }
 
         billing.remove(billing_process).await;

@@ -43,7 +43,7 @@ mod long {
     async fn create_schema(bed: &Bed, config: &Config) {
         let pipeline = bed.not_set_up(config);
         let setup = ["setup", "--create-schema=all"];
-        pipeline.run(&setup).await.expect(0);
+        pipeline.succeed(&setup).await;
     }
 
     /// A write fails until a migration has created its table.
@@ -108,7 +108,7 @@ mod long {
             write_rows(&site.bed, &is_done),
         );
         let wait = ["wait", "--timeout", "900"];
-        site_pipeline.run(&wait).await.expect(0);
+        site_pipeline.succeed(&wait).await;
 
         site.assert_like_renamed(&[]).await;
         random.assert_like_renamed_with_access(&[]).await;
@@ -116,7 +116,7 @@ mod long {
         let has_marks = "SELECT EXISTS (TABLE walbraid.out_of_sync)";
         assert!(!subscriber.bed.subscriber().await.holds(has_marks).await);
         for pipeline in [&mut site_pipeline, &mut random_pipeline] {
-            pipeline.run(&["schema", "diff"]).await.expect(0);
+            pipeline.succeed(&["schema", "diff"]).await;
             pipeline.terminate().await;
         }
     }

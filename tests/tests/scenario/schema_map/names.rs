@@ -69,17 +69,16 @@ mod long {
         let mut pipeline = stream.bed.not_set_up(&stream.replicating());
         let pg_dump = Client::find("pg_dump").await;
         create(&pg_dump, &pipeline).await.expect(0);
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.catch_up().await;
         // `setup --create-schema` leaves the views to this command.
         let apply = ["schema", "apply", "--yes"];
-        pipeline.run(&apply).await.expect(0);
+        pipeline.succeed(&apply).await;
 
         publisher.run(&replicated).await;
         pipeline.catch_up().await;
-        pipeline.run(&["schema", "diff"]).await.expect(0);
-        pipeline.run(&["verify"]).await.expect(0);
+        pipeline.succeed(&["schema", "diff"]).await;
+        pipeline.succeed(&["verify"]).await;
 
         publisher.run(AMBIGUOUS).await;
         pipeline.catch_up().await;
@@ -87,10 +86,10 @@ mod long {
         let reports = "SELECT concat(command, ': ', object) FROM walbraid.ddl_reports";
         let report = session.value(reports).await;
         assert_has(&report, &["CREATE VIEW: ", "Orders", "filled"]);
-        let refused = pipeline.run(&apply).await.expect(7);
+        let refused = pipeline.exit_with(7, &apply).await;
         assert_has(&(refused.stdout + &refused.stderr), &["filled"]);
         let is_missing = r#"SELECT to_regclass('"Orders".filled') IS NULL"#;
-        assert!(session.holds(is_missing).await);
+        session.assert_true(is_missing).await;
 
         stream.assert_like_renamed(&["VIEW Orders.filled"]).await;
         subscriber.assert_decoys_unchanged().await;

@@ -51,7 +51,7 @@ mod long {
     ];
 
     async fn refuse(pipeline: &Pipeline, arguments: &[&str], code: i32, part: &str) {
-        assert_has(&pipeline.run(arguments).await.stops(code), &[part]);
+        assert_has(&pipeline.fail(code, arguments).await, &[part]);
     }
 
     #[tokio::test]
@@ -82,7 +82,7 @@ mod long {
         assert_has(&summary, &["schema \"public\" is \"billing\""]);
         let is_definer = "SELECT prosecdef::text FROM pg_proc WHERE oid = 'billing.touch'::regproc";
         assert_eq!(session.value(is_definer).await, "false");
-        let report = pipeline.run(&["check"]).await.expect(0).stdout;
+        let report = pipeline.succeed(&["check"]).await.stdout;
         assert_has(&report, &["touch()", "keeps the publisher's schema name"]);
 
         session.run("CREATE USER stranger IN ROLE auth_trust").await;
@@ -102,7 +102,7 @@ mod long {
         ] {
             refuse(&pipeline, command, SLOT_FOREIGN, "A second stream needs").await;
         }
-        other.bed.publisher().await.run(schema).await;
+        other.bed.run_on_publisher(schema).await;
         let unmapped = other.bed.not_set_up(&other.bed.config());
         refuse(&unmapped, &["setup"], SHAPE, "it belongs to stream").await;
 

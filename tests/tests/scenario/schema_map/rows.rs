@@ -2,11 +2,9 @@
 
 mod long {
     use walbraid_tests::bed::Pipeline;
-    use walbraid_tests::log::event;
 
     use crate::recovery::on_error::await_gauge;
     use crate::schema_map::SharedSubscriber;
-    use crate::table_sync::until_true;
 
     /// The enum makes the copy of `t` text, while that of `plain` is binary.
     fn create_tables(schemas: &[&str]) -> String {
@@ -39,7 +37,7 @@ mod long {
         let shared = SharedSubscriber::new(&create_tables(&["public"])).await;
         let pairs = [("public", "billing"), ("a", "b"), ("b", "a")];
         let stream = shared.add_stream(&pairs).await;
-        let (publisher, subscriber) = (stream.bed.publisher().await, stream.bed.subscriber().await);
+        let (publisher, subscriber) = stream.bed.sessions().await;
         publisher.run(&create_tables(&["public", "a", "b"])).await;
         subscriber.run(&create_tables(&["billing", "a", "b"])).await;
         publisher.run(&insert_rows()).await;
@@ -56,15 +54,14 @@ mod long {
         // The lock keeps the copies open, so that the lanes park the next rows.
         let blocker = stream.bed.subscriber().await;
         blocker.run("BEGIN; LOCK a.t, b.t IN EXCLUSIVE MODE").await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         let has_begun = "SELECT count(*) = 2 FROM walbraid.table_sync
                          WHERE table_name = 't' AND table_schema <> 'billing'
                            AND state <> 'pending'";
-        until_true(&subscriber, has_begun).await;
+        subscriber.await_true(has_begun).await;
         publisher.run(&insert_rows()).await;
         let is_parked = "SELECT count(DISTINCT table_id) >= 2 FROM walbraid.parked";
-        until_true(&subscriber, is_parked).await;
+        subscriber.await_true(is_parked).await;
         drop(blocker);
         pipeline.catch_up().await;
 
@@ -80,10 +77,10 @@ mod long {
         let has_sequences = "SELECT (SELECT last_value = 70 FROM b.ticket)
                                 AND (SELECT last_value = 90 FROM billing.ticket)
                                 AND (SELECT last_value >= 9 FROM a.t_id_seq)";
-        until_true(&subscriber, has_sequences).await;
+        subscriber.await_true(has_sequences).await;
         let is_clean = "SELECT NOT is_called AND NOT EXISTS (TABLE walbraid.out_of_sync)
                         FROM a.ticket";
-        assert!(subscriber.holds(is_clean).await);
+        subscriber.assert_true(is_clean).await;
         pipeline.terminate().await;
         stream.assert_like_renamed(&[]).await;
         shared.assert_decoys_unchanged().await;
@@ -110,7 +107,9 @@ mod long {
         let mut pipeline = orders.bed.pipeline_with(&config).await;
         pipeline.consumer().expect_in_log("");
         publisher.run("SELECT setval('public.ticket', 80)").await;
-        until_true(&subscriber, "SELECT last_value = 80 FROM orders.ticket").await;
+        subscriber
+            .await_true("SELECT last_value = 80 FROM orders.ticket")
+            .await;
 
         // The lookup fails while the other stream's map is invalid, which ends its session.
         let store = |source: &str| {
@@ -125,22 +124,21 @@ mod long {
         subscriber.run(&store("pg_catalog")).await;
         publisher.run("SELECT setval('billing.ticket', 70)").await;
         let has_ended = format!("SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = {pid}");
-        until_true(&subscriber, &has_ended).await;
+        subscriber.await_true(&has_ended).await;
         publisher.run("SELECT setval('public.ticket', 90)").await;
         await_gauge(pipeline.consumer(), "sequences_pending", 2).await;
         // No record follows the repair.
         subscriber.run(&store("public")).await;
-        until_true(&subscriber, "SELECT last_value = 90 FROM orders.ticket").await;
+        subscriber
+            .await_true("SELECT last_value = 90 FROM orders.ticket")
+            .await;
         let is_untouched = "SELECT NOT is_called FROM billing.ticket";
-        assert!(subscriber.holds(is_untouched).await);
+        subscriber.assert_true(is_untouched).await;
         pipeline.terminate().await;
     }
 
     fn start_consumer(pipeline: &mut Pipeline) {
-        pipeline.start_consumer();
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.spawn_consumer().expect_event("table_out_of_sync");
     }
 
     async fn assert_stops(pipeline: &mut Pipeline, text: &str) {
@@ -155,7 +153,7 @@ mod long {
         };
         let shared = SharedSubscriber::new(&["public", "other"].map(create).concat()).await;
         let stream = shared.add_stream(&[("public", "billing")]).await;
-        let (publisher, subscriber) = (stream.bed.publisher().await, stream.bed.subscriber().await);
+        let (publisher, subscriber) = stream.bed.sessions().await;
         publisher.run(&create("public")).await;
         subscriber
             .run(&["billing", "ledger"].map(create).concat())
@@ -183,13 +181,10 @@ mod long {
         config.text("consumer", "exclude_tables", "pg_unmapped_billing.*");
         stream.bed.write(&config, "walbraid");
         start_consumer(&mut pipeline);
-        pipeline
-            .run(&["resync", "ledger.t", "--yes"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["resync", "ledger.t", "--yes"]).await;
         let has_rows = "SELECT ARRAY(TABLE ledger.t) = '{1}' AND ARRAY(TABLE billing.t) = '{2}'
                            AND (SELECT tables = '{public.t}' FROM billing.links)";
-        until_true(&subscriber, has_rows).await;
+        subscriber.await_true(has_rows).await;
         pipeline.catch_up().await;
 
         publisher.run("ALTER SCHEMA public RENAME TO other").await;
@@ -204,12 +199,9 @@ mod long {
         config.set("consumer", "exclude_tables", excluded);
         stream.bed.write(&config, "walbraid");
         start_consumer(&mut pipeline);
-        pipeline
-            .run(&["resync", "billing.t", "--yes"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["resync", "billing.t", "--yes"]).await;
         let is_repaired = "SELECT ARRAY(TABLE billing.t ORDER BY 1) = '{2,3}'";
-        until_true(&subscriber, is_repaired).await;
+        subscriber.await_true(is_repaired).await;
         pipeline.terminate().await;
         shared.assert_decoys_unchanged().await;
     }

@@ -96,7 +96,7 @@ mod long {
         let mut config = replicating(&bed);
         config.text("sequences", "mode", "replicate");
         let mut pipeline = bed.pipeline_with(&config).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         for table in ["below", "purged"] {
             create_and_migrate(&bed, table, EXHAUST).await;
         }
@@ -123,43 +123,41 @@ mod long {
 
         // Neither a change nor a copy of the earlier rows takes it back to them.
         publisher.run("UPDATE below SET v = 1").await;
-        pipeline.run(&["resync", "below", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "below", "--yes"]).await;
         pipeline.catch_up().await;
         assert_eq!(
             last_value(&subscriber, "below_id_seq").await,
             -2_147_482_648
         );
-        let report = pipeline.run(&["check"]).await.expect(0).stdout;
+        let report = pipeline.succeed(&["check"]).await.stdout;
         assert!(!report.contains("below_id_seq"), "{report}");
         pipeline.terminate().await;
     }
 
     #[tokio::test]
     async fn schema_apply_raises_the_sequences_that_it_creates() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v int)")
-            .await;
+        let bed = Bed::bare_with("CREATE TABLE t (id serial PRIMARY KEY, v int)").await;
         let mut pipeline = bed.pipeline_with(&super::super::replicating(&bed)).await;
         let script = format!("{FILL}\n{}", MIGRATIONS[0].1).replace("{t}", "t");
         migrate(&bed.publisher().await, &script).await;
         let apply = ["schema", "apply", "--yes", "--allow-drop"];
-        pipeline.run(&apply).await.expect(0);
+        pipeline.succeed(&apply).await;
         assert_eq!(last_value(&bed.subscriber().await, "t_id_seq").await, 1_040);
         pipeline.terminate().await;
     }
 
     #[tokio::test]
     async fn schema_apply_narrows_an_identity_whose_sequence_is_beyond_the_new_type() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
-            .await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let bed =
+            Bed::bare_with("CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
+                .await;
+        let (publisher, subscriber) = bed.sessions().await;
         subscriber.run("SELECT setval('t_id_seq', 33000)").await;
         publisher
             .run("ALTER TABLE t ALTER id TYPE smallint; SELECT setval('t_id_seq', 32000)")
             .await;
         let pipeline = bed.not_set_up(&bed.config());
-        pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+        pipeline.succeed(&["schema", "apply", "--yes"]).await;
         assert_eq!(last_value(&subscriber, "t_id_seq").await, 32_000);
     }
 
@@ -167,7 +165,7 @@ mod long {
     async fn cutover_leaves_each_sequence_at_a_usable_value_or_refuses() {
         let bed = Bed::new().await.bare();
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         for table in ["below", "spent"] {
             create_and_migrate(&bed, table, EXHAUST).await;
         }
@@ -186,12 +184,12 @@ mod long {
             "sequence:public.narrow_id_seq",
         ];
         for command in [&["cutover", "--check"][..], &cutover] {
-            let report = pipeline.run(command).await.expect(8).stdout;
+            let report = pipeline.exit_with(8, command).await.stdout;
             assert_has(&report, &obstacles);
             assert_eq!(report.matches("no usable value").count(), 2, "{report}");
         }
         let accepting = [&cutover[..], &["--accept=sequence"]].concat();
-        pipeline.run(&accepting).await.expect(0);
+        pipeline.succeed(&accepting).await;
         for (table, expected) in [("below", "-2147483647"), ("taken", "41")] {
             let insert = format!("INSERT INTO {table} DEFAULT VALUES RETURNING id");
             assert_eq!(subscriber.value(&insert).await, expected, "{table}");

@@ -12,25 +12,21 @@ mod long {
 
     #[tokio::test]
     async fn a_cutover_leaves_no_gap_and_a_promotion_asks_for_a_partition() {
-        let bed = Bed::new().await.bare();
-        bed.both(SCHEMA).await;
+        let bed = Bed::bare_with(SCHEMA).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let fill = "INSERT INTO audit SELECT generate_series(1, 9)";
-        bed.publisher().await.run(fill).await;
+        bed.run_on_publisher(fill).await;
         pipeline.catch_up().await;
         let lost = bed.lose_publisher();
         let rehearsal = ["promote", "--check", &lost];
-        let report = pipeline.run(&rehearsal).await.expect(8).stdout;
+        let report = pipeline.exit_with(8, &rehearsal).await.stdout;
         assert!(report.contains("would continue at 1010"), "{report}");
         bed.both("CREATE TABLE audit_1 PARTITION OF audit FOR VALUES FROM (100) TO (2000)")
             .await;
         pipeline.catch_up().await;
-        pipeline.run(&rehearsal).await.expect(0);
+        pipeline.succeed(&rehearsal).await;
 
-        pipeline
-            .run(&["cutover", "--quiet-period=0"])
-            .await
-            .expect(0);
+        pipeline.succeed(&["cutover", "--quiet-period=0"]).await;
         let subscriber = bed.subscriber().await;
         assert_eq!(last_value(&subscriber, "audit_id_seq").await, 9);
         pipeline.await_end().await;

@@ -2,9 +2,9 @@
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::process::run_under;
+use walbraid_tests::text::AssertText;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
@@ -17,7 +17,7 @@ struct Further {
 impl Further {
     async fn of(first: &Bed, change: impl FnOnce(&mut Config) -> &mut Config) -> Self {
         let bed = Bed::new().await.bare();
-        bed.subscriber().await.run(TABLE).await;
+        bed.run_on_subscriber(TABLE).await;
         let mut config = bed.config();
         config
             .text("publisher", "url", &first.publisher_url)
@@ -30,7 +30,7 @@ impl Further {
     }
 
     async fn join(&mut self) {
-        self.pipeline.run(&["setup"]).await.expect(0);
+        self.pipeline.succeed(&["setup"]).await;
         self.pipeline.start_consumer();
     }
 
@@ -43,18 +43,16 @@ impl Further {
 }
 
 async fn leave(pipeline: &mut Pipeline, flags: &[&str]) -> String {
-    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline.terminate_consumer().await;
     pipeline
-        .run(&[&["teardown", "--yes"], flags].concat())
+        .succeed(&[&["teardown", "--yes"], flags].concat())
         .await
-        .expect(0)
         .stdout
 }
 
 #[tokio::test]
 async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let mut first = bed.pipeline().await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
@@ -68,29 +66,21 @@ async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
     first.terminate().await;
     publisher.until_free(&bed.name).await;
     let removed = leave(&mut second.pipeline, &[]).await;
-    assert!(
-        removed.contains("removed slot") && removed.contains(".subscribers"),
-        "{removed}"
-    );
+    removed.assert_has(&["removed slot", ".subscribers"]);
     assert!(!bed.topic.exists().await);
 }
 
 #[tokio::test]
 async fn a_subscriber_that_leaves_keeps_the_export_of_the_others() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let mut config = bed.config();
     config.text("export", "topic_prefix", &bed.name);
     let mut first = bed.pipeline_with(&config).await;
     let mut second = Further::of(&bed, |one| one.text("export", "topic_prefix", &bed.name)).await;
     second.join().await;
-    second
-        .pipeline
-        .consumer()
-        .wait_for_log(event("lane_taken"))
-        .await;
+    second.pipeline.consumer().await_event("lane_taken").await;
     let said = leave(&mut second.pipeline, &[]).await;
-    let again = second.pipeline.run(&["teardown"]).await.expect(0).stdout;
+    let again = second.pipeline.succeed(&["teardown"]).await.stdout;
     for said in [said, again] {
         assert!(said.contains("kept export"), "{said}");
         assert!(!said.contains(".export."), "{said}");
@@ -99,22 +89,18 @@ async fn a_subscriber_that_leaves_keeps_the_export_of_the_others() {
     first.terminate().await;
     bed.publisher().await.until_free(&bed.name).await;
     let removed = first.run(&["teardown"]).await.expect(0).stdout;
-    assert!(
-        removed.contains(".export.") && removed.contains("removed slot"),
-        "{removed}"
-    );
+    removed.assert_has(&[".export.", "removed slot"]);
 }
 
 #[tokio::test]
 async fn a_hint_names_the_configuration_if_the_default_is_another_subscribers() {
-    let bed = Bed::new().await.bare();
-    bed.both(TABLE).await;
+    let bed = Bed::bare_with(TABLE).await;
     let mut first = bed.pipeline().await;
     let mut second = Further::of(&bed, |config| config).await;
     second.join().await;
     let refuse = "ALTER TABLE t ADD CHECK (id > 1)";
-    second.bed.subscriber().await.run(refuse).await;
-    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    second.bed.run_on_subscriber(refuse).await;
+    bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     second.pipeline.consumer().stops(27).await;
 
     let file = &second.pipeline.config;
@@ -141,7 +127,7 @@ async fn a_hint_names_the_configuration_if_the_default_is_another_subscribers() 
 
 mod long {
     use walbraid_tests::process::{Process, run};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use super::*;
     use crate::ddl::commands::assert_has;
@@ -151,18 +137,17 @@ mod long {
     }
 
     async fn await_health(pipeline: &Pipeline) {
-        until("the stream is healthy", PATIENCE, async || {
-            (pipeline.run(&["status", "--strict"]).await.code == 0).then_some(())
+        eventually("the stream is healthy", async || {
+            pipeline.run(&["status", "--strict"]).await.code == 0
         })
         .await;
     }
 
     #[tokio::test]
     async fn a_replica_that_stays_is_an_obstacle_and_healthy_only_while_its_server_is_fed() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let other = Bed::new().await.bare();
-        other.subscriber().await.run(TABLE).await;
+        other.run_on_subscriber(TABLE).await;
         let mut config = other.config();
         config.text("publisher", "url", &bed.publisher_url);
         let mut replica = other.pipeline_with(&config).await;
@@ -191,15 +176,14 @@ mod long {
 
         let remedy = &status[status.find("SELECT").unwrap()..];
         let (remedy, _) = remedy.split_once(';').unwrap();
-        bed.publisher().await.run(remedy).await;
+        bed.run_on_publisher(remedy).await;
         await_health(&replica).await;
         replica.terminate().await;
     }
 
     #[tokio::test]
     async fn each_subscriber_is_migrated_by_itself_and_only_one_is_cut_over() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let mut first = bed.pipeline().await;
         let mut second = Further::of(&bed, |config| config).await;
         second.join().await;
@@ -216,21 +200,16 @@ mod long {
             .await;
         let cutover = ["cutover", "--verify", "--quiet-period=0", "--accept=reader"];
         for pipeline in [&mut first, &mut second.pipeline] {
-            pipeline
-                .consumer()
-                .expect_in_log(event("table_out_of_sync"));
+            pipeline.consumer().expect_event("table_out_of_sync");
             pipeline.consumer().stops(26).await;
-            let refused = pipeline.run(&cutover).await.expect(4).stdout;
+            let refused = pipeline.exit_with(4, &cutover).await.stdout;
             assert!(refused.contains("schema:public.added"), "{refused}");
-            pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
-            pipeline.start_consumer();
-            pipeline
-                .consumer()
-                .expect_in_log(event("table_out_of_sync"));
+            pipeline.succeed(&["schema", "apply", "--yes"]).await;
+            pipeline.spawn_consumer().expect_event("table_out_of_sync");
             pipeline.catch_up().await;
         }
         second.assert_equal(&bed).await;
-        let report = second.pipeline.run(&cutover).await.expect(0).stdout;
+        let report = second.pipeline.succeed(&cutover).await.stdout;
         assert_eq!(report.matches("[--accept reader:").count(), 1, "{report}");
         let refusal = first.run(&cutover).await.expect(8).stdout;
         assert_has(&refusal, &["its clients are on another server"]);
@@ -245,8 +224,7 @@ mod long {
         fn replicating(config: &mut Config) -> &mut Config {
             copying(config).text("ddl", "mode", "replicate")
         }
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let mut first = bed.pipeline_with(replicating(&mut bed.config())).await;
         let mut second = Further::of(&bed, |config| {
             replicating(config).text("consumer", "exclude_tables", "u")
@@ -280,8 +258,7 @@ mod long {
 
     #[tokio::test]
     async fn subscribers_have_their_own_group_tables_and_pace() {
-        let bed = Bed::new().await.bare();
-        bed.both(&format!("{TABLE}; CREATE TABLE u (id int)")).await;
+        let bed = Bed::bare_with(&format!("{TABLE}; CREATE TABLE u (id int)")).await;
         let mut first = bed
             .pipeline_with(bed.config().text("kafka", "group.id", &bed.name))
             .await;
@@ -295,14 +272,10 @@ mod long {
         })
         .await;
         let taken = format!("kafka.group.id={}", bed.name);
-        let refused = second
-            .pipeline
-            .run(&["setup", "--set", &taken])
-            .await
-            .stops(19);
+        let refused = second.pipeline.fail(19, &["setup", "--set", &taken]).await;
         assert!(refused.contains("kafka.group.id"), "{refused}");
-        second.pipeline.run(&["check"]).await.expect(0);
-        first.consumer.take().unwrap().terminate().await;
+        second.pipeline.succeed(&["check"]).await;
+        first.terminate_consumer().await;
 
         let subscriber = second.bed.subscriber().await;
         for rows in [2, 3] {
@@ -314,19 +287,16 @@ mod long {
                 ))
                 .await;
             second.pipeline.catch_up().await;
-            assert!(
-                subscriber
-                    .holds(&format!("SELECT count(*) = {rows} FROM t"))
-                    .await
-            );
+            subscriber
+                .assert_true(&format!("SELECT count(*) = {rows} FROM t"))
+                .await;
             assert!(leave(&mut second.pipeline, &[]).await.contains("kept slot"));
             subscriber.run("TRUNCATE t").await;
         }
         first.start_consumer();
-        first.catch_up().await;
-        bed.assert_equal().await;
+        first.catch_up_equal(&bed).await;
 
-        first.producer.take().unwrap().terminate().await;
+        first.terminate_producer().await;
         publisher.until_free(&bed.name).await;
         publisher.run("CREATE PUBLICATION part FOR TABLE t").await;
         let joined = second
@@ -340,20 +310,19 @@ mod long {
                 .contains("differs from the producer's")
         );
         for command in ["setup", "check"] {
-            second.pipeline.run(&[command]).await.expect(0);
+            second.pipeline.succeed(&[command]).await;
         }
         assert!(
             leave(&mut first, &["--all-subscribers"])
                 .await
                 .contains("removed slot")
         );
-        second.pipeline.run(&["teardown"]).await.expect(0);
+        second.pipeline.succeed(&["teardown"]).await;
     }
 
     #[tokio::test]
     async fn only_a_fresh_copy_can_join_a_topic_that_has_lost_its_start() {
-        let bed = Bed::new().await.bare();
-        bed.both(TABLE).await;
+        let bed = Bed::bare_with(TABLE).await;
         let mut first = bed.pipeline().await;
         let publisher = bed.publisher().await;
         for sql in [
@@ -372,9 +341,8 @@ mod long {
         let mut second = Further::of(&bed, copying).await;
         second
             .pipeline
-            .run(&["setup", "--set", "snapshot.mode=never"])
-            .await
-            .stops(34);
+            .fail(34, &["setup", "--set", "snapshot.mode=never"])
+            .await;
         second.join().await;
         second.assert_equal(&bed).await;
         publisher.run("INSERT INTO t VALUES (2)").await;
@@ -385,10 +353,7 @@ mod long {
         let mut roster = bed.topic.clone();
         roster.name += ".subscribers";
         roster.delete().await;
-        until("the topic is deleted", PATIENCE, async || {
-            (!roster.exists().await).then_some(())
-        })
-        .await;
+        eventually("the topic is deleted", async || !roster.exists().await).await;
         publisher.until_free(&bed.name).await;
         let refused = first.run(&["teardown", "--yes"]).await.stderr;
         assert!(refused.contains("the slot is shared"), "{refused}");
@@ -399,8 +364,7 @@ mod long {
     #[tokio::test]
     async fn a_subscriber_joins_between_prepare_and_commit() {
         for (lanes, order) in [(1, "total"), (3, "total"), (3, "dependency")] {
-            let bed = Bed::new().await.bare();
-            bed.both(TABLE).await;
+            let bed = Bed::bare_with(TABLE).await;
             let mut config = bed.config();
             config
                 .set("publisher", "two_phase", true)
@@ -417,7 +381,7 @@ mod long {
             if lanes == 1 {
                 let prepare = format!("BEGIN; CREATE TABLE u (); PREPARE TRANSACTION '{name} ddl'");
                 publisher.run(&prepare).await;
-                let refused = copied.pipeline.run(&["setup"]).await.stops(2);
+                let refused = copied.pipeline.fail(2, &["setup"]).await;
                 assert!(refused.contains("may change the published"), "{refused}");
                 publisher
                     .run(&format!("ROLLBACK PREPARED '{name} ddl'"))

@@ -4,7 +4,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
 use walbraid_tests::process::Outcome;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually};
 
 use crate::ddl::commands::assert_has;
 use crate::ddl::{assert_same, migrate, replicating};
@@ -24,10 +24,7 @@ async fn interrupt_setup(bed: &Bed, pipeline: &Pipeline, command: &[&str], sql: 
             "SELECT '{}' IN (SELECT slot_name FROM pg_replication_slots)",
             bed.name
         );
-        until("setup creates its slot", PATIENCE, async || {
-            job.holds(&has_slot).await.then_some(())
-        })
-        .await;
+        job.await_true(&has_slot).await;
         job.run(&format!("{sql}; COMMIT")).await;
     };
     tokio::join!(pipeline.run(command), migration).0.expect(0)
@@ -36,8 +33,7 @@ async fn interrupt_setup(bed: &Bed, pipeline: &Pipeline, command: &[&str], sql: 
 /// A switch ends at a change of the same schema version.
 #[tokio::test]
 async fn only_a_membership_that_concerns_the_database_counts_as_a_migration() {
-    let bed = Bed::new().await;
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::with_tables("CREATE TABLE t (id int PRIMARY KEY)").await;
     let name_roles = |sql: &str| sql.replace('@', &format!("{}_", bed.name));
     let publisher = bed.publisher().await;
     let roles = "CREATE ROLE @app; CREATE ROLE @client IN ROLE @app; CREATE ROLE @other;
@@ -56,20 +52,19 @@ async fn only_a_membership_that_concerns_the_database_counts_as_a_migration() {
         let setup = interrupt_setup(&bed, &pipeline, &["setup"], &name_roles(change)).await;
         let has_warned = setup.stderr.contains("schema changed during setup");
         assert_eq!(has_warned, counts, "{change}");
-        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        pipeline.succeed(&["teardown", "--yes"]).await;
     }
 }
 
 #[tokio::test]
 async fn a_migration_during_setup_arrives() {
     let bed = Bed::new().await;
-    bed.publisher().await.run(SCHEMA).await;
+    bed.run_on_publisher(SCHEMA).await;
     let mut pipeline = bed.not_set_up(&replicating(&bed));
     let sql =
         "DROP TABLE work; ALTER TABLE parent RENAME tag TO label; CREATE INDEX ON child (code)";
     interrupt_setup(&bed, &pipeline, &["setup", "--create-schema=all"], sql).await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     assert_same(&bed, &pipeline).await;
     pipeline.terminate().await;
 }
@@ -91,7 +86,7 @@ async fn a_table_that_is_dropped_during_the_audit_of_setup_causes_no_marks() {
     publisher.run(SCHEMA).await;
     publisher.run("INSERT INTO parent VALUES (1, 1, 1)").await;
     let mut pipeline = bed.not_set_up(&replicating(&bed));
-    let capture = pipeline.run(&["setup", "--print-capture"]).await.expect(0);
+    let capture = pipeline.succeed(&["setup", "--print-capture"]).await;
     publisher.run(&capture.stdout).await;
     publisher.run(PAUSE_AUDIT).await;
     // The capture also misses a table that is created beside its installation.
@@ -100,18 +95,14 @@ async fn a_table_that_is_dropped_during_the_audit_of_setup_causes_no_marks() {
     let migration = async {
         let is_paused = "SELECT EXISTS (
             SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid)))";
-        until("the audit has its snapshot", PATIENCE, async || {
-            publisher.holds(is_paused).await.then_some(())
-        })
-        .await;
+        publisher.await_true(is_paused).await;
         migrate(&publisher, "DROP TABLE brief\nSELECT pg_advisory_unlock(1)").await;
     };
     let setup = pipeline.run(&["setup", "--create-schema=all"]);
     tokio::join!(setup, migration).0.expect(0);
     let replacement = "ALTER TABLE parent DROP tag; ALTER TABLE parent ADD tag int";
     publisher.run(replacement).await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     assert_same(&bed, &pipeline).await;
     let marks = pipeline.consumer().count_in_log(event("table_out_of_sync"));
     assert_eq!(marks, 0);
@@ -121,22 +112,20 @@ async fn a_table_that_is_dropped_during_the_audit_of_setup_causes_no_marks() {
 /// Has the subscriber apply `script` before the first copy. Its last line must create `late`.
 async fn migrate_before_copy(schema: &str, script: &str) {
     let bed = Bed::new().await;
-    bed.publisher().await.run(schema).await;
+    bed.run_on_publisher(schema).await;
     let mut pipeline = bed.not_set_up(&replicating(&bed));
-    pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+    pipeline.succeed(&["setup", "--create-schema"]).await;
     migrate(&bed.publisher().await, script).await;
     // No copy gets its snapshot while this transaction is open.
     let blocker = bed.publisher().await;
     blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     let subscriber = bed.subscriber().await;
-    until("the migration has arrived", PATIENCE, async || {
+    eventually("the migration has arrived", async || {
         assert!(pipeline.consumer().is_running());
         subscriber
             .holds("SELECT to_regclass('late') IS NOT NULL")
             .await
-            .then_some(())
     })
     .await;
     blocker.run("COMMIT").await;
@@ -181,7 +170,7 @@ async fn setup_of_a_migration_refuses_another_locale_and_names_later_obstacles()
     let comment = r#"# For walbraid init --print-sql: {"is_migration":true}"#;
     let file = std::fs::read_to_string(&pipeline.config).unwrap();
     std::fs::write(&pipeline.config, format!("{comment}\n{file}")).unwrap();
-    let refusal = pipeline.run(&["setup"]).await.stops(26);
+    let refusal = pipeline.fail(26, &["setup"]).await;
     assert_has(&refusal, &["another locale", "--accept schema:locale"]);
     let is_clean = "SELECT to_regnamespace('walbraid') IS NULL AND NOT EXISTS (
         SELECT FROM pg_replication_slots WHERE database = current_database())";
@@ -191,7 +180,7 @@ async fn setup_of_a_migration_refuses_another_locale_and_names_later_obstacles()
         &accepted.expect(0).stdout,
         &["not replicated: public.cache", "large objects"],
     );
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
 }
 
 mod long {
@@ -214,25 +203,20 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_that_the_stream_cannot_carry_is_named_and_stalls_no_copy() {
-        let bed = Bed::new().await;
-        bed.both(SCHEMA).await;
+        let bed = Bed::with_tables(SCHEMA).await;
         let mut pipeline = bed.not_set_up(&replicating(&bed));
         let outcome = interrupt_setup(&bed, &pipeline, &["setup"], "DROP TABLE work").await;
         assert_has(&outcome.stderr, &["changed during setup"]);
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
-        pipeline.consumer().expect_in_log(event("schema_drift"));
-        pipeline.catch_up().await;
-        pipeline.terminate().await;
+        pipeline.start();
+        pipeline.consumer().expect_event("table_out_of_sync");
+        pipeline.consumer().expect_event("schema_drift");
+        pipeline.finish().await;
     }
 
     #[tokio::test]
     async fn a_lone_comment_during_setup_arrives() {
         let bed = Bed::new().await;
-        bed.publisher().await.run(SCHEMA).await;
+        bed.run_on_publisher(SCHEMA).await;
         let pipeline = bed.not_set_up(&replicating(&bed));
         let sql = "COMMENT ON TABLE work IS 'scratch'";
         interrupt_setup(&bed, &pipeline, &["setup", "--create-schema=all"], sql).await;
@@ -258,7 +242,7 @@ mod long {
         let subscriber = bed.subscriber().await;
         publisher.run(SCHEMA).await;
         let mut pipeline = bed.not_set_up(&replicating(&bed));
-        let capture = pipeline.run(&["setup", "--print-capture"]).await.expect(0);
+        let capture = pipeline.succeed(&["setup", "--print-capture"]).await;
         publisher.run(&capture.stdout).await;
         publisher.run(PAUSE_AUDIT).await;
         let absent_standby = "ALTER SYSTEM SET synchronous_commit = local
@@ -271,10 +255,7 @@ mod long {
         };
         let await_waiter = async |name: &str| {
             let condition = format!("wait_event = '{name}'");
-            until(name, PATIENCE, async || {
-                is_active(&condition).await.then_some(())
-            })
-            .await;
+            eventually(name, async || is_active(&condition).await).await;
         };
         let migration = async {
             await_waiter("advisory").await;
@@ -284,23 +265,18 @@ mod long {
         let standby = async {
             await_waiter("SyncRep").await;
             publisher.run("SELECT pg_advisory_unlock(1)").await;
-            until(
-                "setup has taken or rejected its position",
-                PATIENCE,
-                async || {
-                    let has_schema = subscriber.holds("SELECT to_regclass('work') IS NOT NULL");
-                    let reads_again = is_active("application_name = 'walbraid schema'");
-                    (has_schema.await || reads_again.await).then_some(())
-                },
-            )
+            eventually("setup has taken or rejected its position", async || {
+                let has_schema = subscriber.holds("SELECT to_regclass('work') IS NOT NULL");
+                let reads_again = is_active("application_name = 'walbraid schema'");
+                has_schema.await || reads_again.await
+            })
             .await;
             let release = "ALTER SYSTEM RESET synchronous_standby_names\nSELECT pg_reload_conf()";
             migrate(&publisher, release).await;
         };
         let setup = pipeline.run(&["setup", "--create-schema=all"]);
         tokio::join!(setup, migration, standby).0.expect(0);
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
@@ -311,7 +287,7 @@ mod long {
         let bed = crate::schema_diff::create_schema::long::bed(&pg_dump)
             .await
             .bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let name_owner = |sql: &str| sql.replace('@', &bed.name);
         bed.both(&name_owner("CREATE ROLE @; CREATE SEQUENCE present"))
             .await;
@@ -347,8 +323,7 @@ mod long {
         assert!(!subscriber.holds(has_changed).await);
         let same_owner = name_owner("ALTER SEQUENCE present OWNER TO @");
         subscriber.run(&same_owner).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
@@ -396,7 +371,7 @@ mod long {
     async fn play(seed: u64) {
         eprintln!("seed {seed}");
         let bed = Bed::new().await.bare();
-        bed.publisher().await.run(START).await;
+        bed.run_on_publisher(START).await;
         let mut config = replicating(&bed);
         config.text("ddl", "grants", "replicate");
         let mut pipeline = bed.not_set_up(&config);
@@ -405,17 +380,13 @@ mod long {
         let turn = Mutex::new(());
         let await_commands = async |count: u32| {
             let end = done.get() + count;
-            until("the migration advances", PATIENCE, async || {
-                (done.get() >= end).then_some(())
-            })
-            .await;
+            eventually("the migration advances", async || done.get() >= end).await;
         };
         let start = async {
             await_commands(StdRng::seed_from_u64(seed).random_range(..100)).await;
             let outcome = set_up_during_migration(&pipeline, &turn).await.expect(0);
             eprintln!("{}{}", outcome.stdout, outcome.stderr);
-            pipeline.start_producer();
-            pipeline.start_consumer();
+            pipeline.start();
             await_commands(60).await;
             is_over.store(true, Ordering::Relaxed);
         };

@@ -91,7 +91,7 @@ async fn write_history(bed: &Bed, random: &mut StdRng) -> String {
 }
 
 async fn read_transactions(pipeline: &Pipeline) -> Vec<Value> {
-    let printed = pipeline.run(&["tail", "--json"]).await.expect(0).stdout;
+    let printed = pipeline.succeed(&["tail", "--json"]).await.stdout;
     let mut all = Vec::from_iter(printed.lines().map(|line| line.parse::<Value>().unwrap()));
     // Routing reads the catalog as it is when the producer gets there.
     all.iter_mut().for_each(|one| drop(one["lane"].take()));
@@ -106,7 +106,7 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
         "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
         bed.name
     );
-    bed.publisher().await.run(&memory).await;
+    bed.run_on_publisher(&memory).await;
     let other = bed.with_copied_subscriber().await;
     let [mut config, plain] = [&bed, &other].map(|bed| {
         let mut config = bed.config();
@@ -120,10 +120,8 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
     });
     let (mut switching, mut reference) = (bed.set_up(&config).await, other.set_up(&plain).await);
     // The first copy must not hide a difference.
-    switching.start_producer();
-    switching.start_consumer();
-    switching.catch_up().await;
-    switching.terminate().await;
+    switching.start();
+    switching.finish().await;
     let (mut switches, mut end) = (0, String::new());
     for _ in 0..rounds {
         end = write_history(&bed, &mut random).await;
@@ -157,11 +155,8 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
     }
     assert_eq!(found.len(), expected.len());
     reference.terminate().await;
-    switching.start_producer();
-    switching.start_consumer();
-    switching.catch_up().await;
-    bed.assert_equal().await;
-    switching.terminate().await;
+    switching.start();
+    switching.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -201,10 +196,7 @@ mod long {
         signal_process(pid, "STOP");
         writer.run(insert).await;
         signal_process(pid, "CONT");
-        pipeline
-            .producer()
-            .wait_for_log(event("catch_up_ended"))
-            .await;
+        pipeline.producer().await_event("catch_up_ended").await;
 
         writer.run(&format!("BEGIN; {insert}; {insert}")).await;
         publisher.run("INSERT INTO t DEFAULT VALUES").await;
@@ -240,7 +232,7 @@ mod long {
             let last_row = publisher.value(insert).await;
             pipeline.start_producer();
             let producer = pipeline.producer.take().unwrap();
-            producer.wait_for_log(event("catch_up_ended")).await;
+            producer.await_event("catch_up_ended").await;
             let is_passed = format!(
                 "SELECT restart_lsn > '{last_row}' FROM pg_replication_slots
                  WHERE slot_name = '{}'",
@@ -286,7 +278,7 @@ mod long {
         publisher.run("SELECT pg_sleep(1)").await;
         pipeline.start_producer();
         let producer = pipeline.producer();
-        producer.wait_for_log(event("catch_up_ended")).await;
+        producer.await_event("catch_up_ended").await;
         let log = producer.log().join("\n");
         let (_, position) = log.split_once("walsender again at ").unwrap();
         let is_in_lsn = |one: &char| one.is_ascii_hexdigit() || *one == '/';
@@ -294,8 +286,6 @@ mod long {
         let is_covered = format!("SELECT '{position}'::pg_lsn >= '{end}'");
         assert!(publisher.holds(&is_covered).await, "{log}");
         pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.finish_equal(&bed).await;
     }
 }

@@ -5,7 +5,7 @@ use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::CARRYING;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 
 /// `prefix` is an expression for a text that has no UTF-8 form.
 async fn passes(encoding: &str, prefix: &str, lanes: u32) {
@@ -38,27 +38,24 @@ async fn passes(encoding: &str, prefix: &str, lanes: u32) {
     ] {
         publisher.run(&sql).await;
     }
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
 
     // The walsender fails at its first record, before the producer has claimed the topic.
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     let emit = format!("SELECT pg_logical_emit_message(false, {prefix}, '')");
     publisher
         .run(&format!("{emit}; INSERT INTO t VALUES (4)"))
         .await;
-    pipeline.start_producer();
-    pipeline.producer().expect(&[CARRYING]);
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.spawn_producer().expect(&[CARRYING]);
+    pipeline.catch_up_equal(&bed).await;
 
-    until("messages are carried again", PATIENCE, async || {
+    eventually("messages are carried again", async || {
         publisher
             .run("SELECT pg_logical_emit_message(true, 'after', '')")
             .await;
         pipeline.catch_up().await;
-        let printed = pipeline.run(&["tail", "--json"]).await.expect(0).stdout;
-        printed.contains("\"after\"").then_some(())
+        let printed = pipeline.succeed(&["tail", "--json"]).await.stdout;
+        printed.contains("\"after\"")
     })
     .await;
     pipeline.terminate().await;
@@ -117,7 +114,7 @@ async fn check_savepoints(bed: Bed, lanes: u32) {
         "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
         bed.name
     );
-    bed.publisher().await.run(&small).await;
+    bed.run_on_publisher(&small).await;
     let mut config = bed.config();
     config
         .set("kafka", "partitions", lanes)
@@ -133,10 +130,9 @@ async fn check_savepoints(bed: Bed, lanes: u32) {
     // The second round is a backlog.
     write_savepoints(&bed).await;
     pipeline.start_producer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
+    pipeline.catch_up_equal(&bed).await;
 
-    let printed = pipeline.run(&["tail", "--json"]).await.expect(0).stdout;
+    let printed = pipeline.succeed(&["tail", "--json"]).await.stdout;
     let mut found = Vec::new();
     for line in printed.lines() {
         collect_prefixes(&line.parse().unwrap(), &mut found);

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION};
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::text::AssertText;
 
 const TREE: &str = "
     CREATE TABLE root (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -34,12 +34,8 @@ async fn mixed_publications_are_checked_and_verified_under_the_root() {
         .await;
     pipeline.catch_up().await;
     assert_eq!(subscriber.value("SELECT sum(id) FROM root").await, "12");
-    pipeline.run(&["check"]).await.expect(0);
-    let verified = pipeline
-        .run(&["verify", "--verbose"])
-        .await
-        .expect(0)
-        .stdout;
+    pipeline.succeed(&["check"]).await;
+    let verified = pipeline.succeed(&["verify", "--verbose"]).await.stdout;
     assert!(verified.contains("equal     public.root"), "{verified}");
     assert!(!verified.contains("public.low"), "{verified}");
     pipeline.terminate().await;
@@ -47,9 +43,8 @@ async fn mixed_publications_are_checked_and_verified_under_the_root() {
 
 #[tokio::test]
 async fn a_switch_between_root_and_partitions_marks_only_tables_that_lack_rows() {
-    let bed = Bed::new().await.bare();
-    bed.both(TREE).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let bed = Bed::bare_with(TREE).await;
+    let (publisher, subscriber) = bed.sessions().await;
     let mut pipeline = bed.pipeline().await;
     let switch = async |via_root: bool, id: u32| {
         let option = format!("publish_via_partition_root = {via_root}");
@@ -67,13 +62,9 @@ async fn a_switch_between_root_and_partitions_marks_only_tables_that_lack_rows()
             "SELECT EXISTS (SELECT FROM walbraid.inventories WHERE {via_root} =
                  (convert_from(baseline, 'UTF8')::jsonb @? '$.**.members[*].root'))"
         );
-        until("the switch is noticed", PATIENCE, async || {
-            subscriber.holds(&is_stored).await.then_some(())
-        })
-        .await;
+        subscriber.await_true(&is_stored).await;
         pipeline.catch_up().await;
-        let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
-        let status: Value = status.parse().unwrap();
+        let status = pipeline.succeed(&["status", "--json"]).await.json();
         assert_eq!(status["out_of_sync"], Value::Array(Vec::new()), "{status}");
     }
     bed.assert_equal().await;
@@ -84,10 +75,7 @@ async fn a_switch_between_root_and_partitions_marks_only_tables_that_lack_rows()
         .await;
     switch(true, 3).await;
     let report = pipeline.run(&["check"]).await.stdout;
-    assert!(
-        report.contains("was previously published as public.low"),
-        "{report}"
-    );
+    report.assert_has(&["was previously published as public.low"]);
 }
 
 #[tokio::test]
@@ -111,7 +99,7 @@ async fn check_asks_for_the_root_of_partitions_hashed_on_an_enum() {
     let warning = "on an enum are published by partition: public.a, public.b, public.c\n";
     assert!(report.contains(warning), "{report}");
     let by_root = format!("ALTER PUBLICATION {PUBLICATION} SET (publish_via_partition_root)");
-    bed.publisher().await.run(&by_root).await;
+    bed.run_on_publisher(&by_root).await;
     let report = pipeline.run(&["check"]).await.stdout;
     assert!(!report.contains("on an enum"), "{report}");
 }

@@ -1,8 +1,8 @@
 //! Publications that show a part: of the rows, the columns, the tables, the operations.
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
 use walbraid_tests::oracle;
+use walbraid_tests::text::AssertText;
 
 use crate::case::Step::{Both, Run};
 use crate::case::{Case, alike, apart, make, work};
@@ -154,8 +154,7 @@ const CASES: &[Published] = &[
 /// The walsender would refuse them at the first row, for good.
 #[tokio::test]
 async fn publications_that_contradict_each_other_are_refused_before_there_is_a_slot() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     let publisher = bed.publisher().await;
     publisher
         .run("CREATE PUBLICATION part FOR TABLE t (id)")
@@ -163,24 +162,14 @@ async fn publications_that_contradict_each_other_are_refused_before_there_is_a_s
     let mut config = bed.config();
     config.text("publisher", "publication", "everything, part");
     let mut pipeline = bed.not_set_up(&config);
-    let message = pipeline.run(&["setup"]).await.stops(15);
-    assert!(
-        message.contains("column lists for table public.t"),
-        "{message}"
-    );
-    let checked = pipeline.run(&["check"]).await.expect(15).stdout;
-    assert!(
-        checked.contains("column lists for table public.t"),
-        "{checked}"
-    );
+    let message = pipeline.fail(15, &["setup"]).await;
+    message.assert_has(&["column lists for table public.t"]);
+    let checked = pipeline.exit_with(15, &["check"]).await.stdout;
+    checked.assert_has(&["column lists for table public.t"]);
     publisher.run("ALTER PUBLICATION part SET TABLE t").await;
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
 
-    pipeline.start_producer();
-    pipeline
-        .producer()
-        .wait_for_log(event("lanes_claimed"))
-        .await;
+    pipeline.spawn_producer().await_event("lanes_claimed").await;
     publisher
         .run("ALTER PUBLICATION part SET TABLE t (id)")
         .await;
@@ -195,16 +184,13 @@ async fn publications_that_contradict_each_other_are_refused_before_there_is_a_s
     let both = pipeline.config.clone();
     config.text("publisher", "publication", "everything");
     pipeline.config = bed.write(&config, "one");
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     pipeline.config = both;
     pipeline.start_producer();
     publisher.run("INSERT INTO t VALUES (2, 2)").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]
@@ -257,10 +243,7 @@ mod long {
             publisher.run("CREATE TABLE old (id int PRIMARY KEY)").await;
             publisher.run("BEGIN; DROP TABLE old").await;
             let commit = async {
-                until("the command waits for the table", PATIENCE, async || {
-                    publisher.holds(IS_BLOCKING).await.then_some(())
-                })
-                .await;
+                publisher.await_true(IS_BLOCKING).await;
                 publisher.run("COMMIT").await;
             };
             let (outcome, ()) = tokio::join!(pipeline.run(command), commit);
@@ -290,20 +273,20 @@ mod long {
         bed.both(create).await;
         let cutover = ["cutover", "--check"];
         for (command, code) in [(&strict[..], 4), (&["check"], 0), (&cutover, 8)] {
-            let report = pipeline.run(command).await.expect(code).stdout;
+            let report = pipeline.exit_with(code, command).await.stdout;
             assert_has(&report, &["has no tables", "shop.t"]);
         }
         assert_has(&report_of_empty, &["no table is published"]);
         let accepted = ["cutover", "--check", "--accept=schema:publication"];
-        let uncompared = pipeline.run(&accepted).await.expect(8).stdout;
+        let uncompared = pipeline.exit_with(8, &accepted).await.stdout;
         assert_has(&uncompared, &["no table was compared"]);
         let declined = [&accepted[..], &["--no-verify"]].concat();
-        pipeline.run(&declined).await.expect(0);
+        pipeline.succeed(&declined).await;
 
         let add = "ALTER PUBLICATION everything ADD TABLES IN SCHEMA shop";
         publisher.run(add).await;
         pipeline.catch_up().await;
-        let report = pipeline.run(&strict).await.expect(0).stdout;
+        let report = pipeline.succeed(&strict).await.stdout;
         assert_has(&report, &["is healthy: lag"]);
         pipeline.terminate().await;
     }

@@ -9,8 +9,7 @@ mod long {
 
     #[tokio::test]
     async fn a_table_with_an_unpublished_child_is_neither_equal_safe_nor_healthy() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE TABLE sample (id int PRIMARY KEY); CREATE SCHEMA inner_rows;
              CREATE TABLE inner_rows.chunk (PRIMARY KEY (id)) INHERITS (sample)",
         )
@@ -31,11 +30,11 @@ mod long {
         let status = pipeline.run(&["status"]).await.stdout;
         assert_has(&status, &["is not healthy", gap]);
         assert_has(&pipeline.run(&["check"]).await.stdout, &[gap]);
-        assert_has(&pipeline.run(&["verify"]).await.expect(15).stderr, &[gap]);
+        assert_has(&pipeline.exit_with(15, &["verify"]).await.stderr, &[gap]);
         let excluded = ["verify", "--set=consumer.exclude_tables=inner_rows.*"];
-        pipeline.run(&excluded).await.expect(0);
+        pipeline.succeed(&excluded).await;
         let cutover = ["cutover", "--verify", "--quiet-period=0"];
-        let refused = pipeline.run(&cutover).await.expect(8).stdout;
+        let refused = pipeline.exit_with(8, &cutover).await.stdout;
         let obstacle = refused
             .split_once(" [--accept rows:public.sample]")
             .unwrap()
@@ -43,15 +42,14 @@ mod long {
 
         publisher.run(obstacle.rsplit_once(": ").unwrap().1).await;
         pipeline.catch_up().await;
-        pipeline.run(&cutover).await.expect(0);
+        pipeline.succeed(&cutover).await;
         assert_eq!(bed.subscriber().await.value("TABLE sample").await, "1");
         pipeline.await_end().await;
     }
 
     #[tokio::test]
     async fn an_extension_keeps_its_own_rows_and_a_namesake_of_the_scheduler_is_replicated() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE SCHEMA cron; CREATE TABLE cron.job (id int PRIMARY KEY);
              CREATE TABLE installed (id uuid PRIMARY KEY DEFAULT gen_random_uuid());
              INSERT INTO installed DEFAULT VALUES; CREATE TABLE queue (id int PRIMARY KEY);
@@ -70,9 +68,8 @@ mod long {
             .run("INSERT INTO cron.job VALUES (2); INSERT INTO queue VALUES (2)")
             .await;
         let report = pipeline
-            .run(&["cutover", "--check", "--verify"])
+            .succeed(&["cutover", "--check", "--verify"])
             .await
-            .expect(0)
             .stdout;
         assert_has(
             &report,
@@ -92,16 +89,14 @@ mod long {
 
     #[tokio::test]
     async fn a_copy_with_a_generated_column_omits_the_extensions_own_rows() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE TABLE unit (id int PRIMARY KEY, twice int); INSERT INTO unit VALUES (1, 2);
              ALTER EXTENSION plpgsql ADD TABLE unit;
              UPDATE pg_extension SET extconfig = ARRAY['unit'::regclass::oid],
                  extcondition = ARRAY['WHERE id > 1'] WHERE extname = 'plpgsql'",
         )
         .await;
-        let publisher = bed.publisher().await;
-        publisher.run("INSERT INTO unit VALUES (2, 4)").await;
+        bed.run_on_publisher("INSERT INTO unit VALUES (2, 4)").await;
         let subscriber = bed.subscriber().await;
         subscriber
             .run("ALTER TABLE unit DROP twice, ADD twice int GENERATED ALWAYS AS (id * 2) STORED")
@@ -125,16 +120,16 @@ mod long {
             ))
             .await;
         let pipeline = bed.not_set_up(&alone(&bed));
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         let mut process = Process::start(&pipeline.config, &["run"]);
         process.expect_in_log("public.chunk");
-        pipeline.run(&["wait", "--timeout", "55"]).await.expect(0);
-        pipeline.run(&["status", "--strict"]).await.expect(0);
+        pipeline.succeed(&["wait", "--timeout", "55"]).await;
+        pipeline.succeed(&["status", "--strict"]).await;
 
         publisher
             .run("CREATE TABLE chunk () INHERITS (sample); INSERT INTO chunk VALUES (1)")
             .await;
-        let status = pipeline.run(&["status", "--strict"]).await.expect(4).stdout;
+        let status = pipeline.exit_with(4, &["status", "--strict"]).await.stdout;
         let gap = "public.sample has children that are not published: public.chunk";
         assert_has(&status, &["is not healthy", gap]);
         process.terminate().await;

@@ -5,9 +5,8 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::cluster::{ClusterBed, StandbyOptions};
-    use walbraid_tests::log::event;
     use walbraid_tests::process::run;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, until};
 
     use crate::backups::bed_for;
     use crate::ddl::commands::assert_has;
@@ -26,12 +25,11 @@ mod long {
     }
 
     async fn read_json(pipeline: &Pipeline, command: &str) -> Value {
-        serde_json::from_str(&pipeline.run(&[command, "--json"]).await.stdout).unwrap()
+        pipeline.run(&[command, "--json"]).await.json()
     }
 
     async fn start_processes(pipeline: &mut Pipeline) {
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.catch_up().await;
     }
 
@@ -41,9 +39,9 @@ mod long {
         let on_primary = "--set=publisher.slot_on_standby=false";
         let other = ["--set=stream=other", &slot, &topic, on_primary];
         let setup = [&["setup", "--for-clone"], &other[..]].concat();
-        pipeline.run(&setup).await.expect(0);
+        pipeline.succeed(&setup).await;
         let teardown = [&["teardown", "--yes"], &other[..]].concat();
-        let outcome = pipeline.run(&teardown).await.expect(0);
+        let outcome = pipeline.succeed(&teardown).await;
         let kept = format!("other streams may use it (slot \"{}\")", bed.name);
         assert_has(&(outcome.stdout + &outcome.stderr), &[&kept]);
         assert_eq!(bed.publisher().await.value(RECORDED_SLOTS).await, "1");
@@ -55,14 +53,14 @@ mod long {
         let slot = &bed.name;
         let forget = format!("SELECT walbraid_ddl.record_standby_slot('{slot}', false)");
         publisher.run(&forget).await;
-        pipeline.run(&["produce"]).await.expect(17);
+        pipeline.exit_with(17, &["produce"]).await;
         assert_eq!(publisher.value(RECORDED_SLOTS).await, "0");
     }
 
     /// The primary has no slot of the stream, but the producer is connected to it.
     async fn assert_clone_script_refuses_primary(pipeline: &Pipeline, bed: &Bed) {
         let init = ["init", "--print-sql", "subscriber", "--clone"];
-        let script = pipeline.run(&init).await.expect(0).stdout;
+        let script = pipeline.succeed(&init).await.stdout;
         let variables = [("URL", bed.publisher_url.as_str()), ("SQL", &script)];
         let programs = Client::find("pg_dump").await;
         let outcome = programs.shell(r#"psql -X -q "$URL" <<< "$SQL""#, &variables);
@@ -89,7 +87,7 @@ mod long {
 
         rig.start_standby(StandbyOptions::PROTECTED).await;
         for command in ["check", "setup", "check"] {
-            pipeline.run(&[command]).await.expect(0);
+            pipeline.succeed(&[command]).await;
         }
         publisher.run("INSERT INTO t VALUES (1)").await;
         start_processes(&mut pipeline).await;
@@ -110,12 +108,12 @@ mod long {
             .run("ALTER SYSTEM SET hot_standby_feedback = off")
             .await;
         session.run("SELECT pg_reload_conf()").await;
-        until("status notices the setting", PATIENCE, async || {
+        eventually("status notices the setting", async || {
             let problems = read_json(&pipeline, "status").await["problems"].to_string();
-            problems.contains("the standby is unfit").then_some(())
+            problems.contains("the standby is unfit")
         })
         .await;
-        let report = pipeline.run(&["doctor"]).await.expect(CRITICAL).stdout;
+        let report = pipeline.exit_with(CRITICAL, &["doctor"]).await.stdout;
         assert_has(
             &report,
             &["publisher: Postg", "standby: Postg", settings[0]],
@@ -134,7 +132,7 @@ mod long {
         publisher.run("INSERT INTO t VALUES (2)").await;
         rig.start_standby(StandbyOptions::PROTECTED).await;
         assert_missing_slot_is_not_recorded(&pipeline, bed).await;
-        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "--all", "--yes"]).await;
         start_processes(&mut pipeline).await;
         bed.assert_equal().await;
 
@@ -170,9 +168,7 @@ mod long {
         let outcome = pipeline.run(&["setup", "--copy", "false | cat"]).await;
         assert_has(&outcome.expect(0).stderr, &["left empty: public.t"]);
         start_processes(&mut pipeline).await;
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_event("table_out_of_sync");
 
         let session = standby.session().await;
         session.run("SELECT pg_wal_replay_pause()").await;
@@ -189,8 +185,7 @@ mod long {
         assert_has(&report, &["Keep the feedback on", "configured standby's"]);
         assert!(!report.contains("hot_standby_feedback = off"), "{report}");
         session.run("SELECT pg_wal_replay_resume()").await;
-        pipeline.catch_up().await;
-        pipeline.terminate().await;
+        pipeline.finish().await;
 
         let url = standby.url().replace(&bed.name, "absent");
         let wrong = format!("--set=publisher.standby_url={url}");

@@ -7,7 +7,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::ddl::commands::{as_role, assert_has};
     use crate::teardown::leaving::InitializedStream;
@@ -28,7 +28,7 @@ mod long {
         let options = [&common[..], &["--set=consumer.scrub_percent=0"], options].concat();
         let stream = InitializedStream::new(bed, &programs, &bed.name, &options).await;
         let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR {tables}");
-        bed.publisher().await.run(&publish).await;
+        bed.run_on_publisher(&publish).await;
         for server in ["publisher", "subscriber"] {
             stream.run_script(server, &[]).await.expect(0);
         }
@@ -37,7 +37,7 @@ mod long {
         standby.await_replay("publisher").await;
         let pipeline = bed.not_set_up(&bed.config());
         std::fs::copy(&stream.file, &pipeline.config).unwrap();
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         pipeline
     }
 
@@ -60,10 +60,7 @@ mod long {
             "SELECT seq_tup_read > 0 FROM pg_stat_user_tables WHERE relid = '{table}'::regclass"
         );
         let standby = rig.server("standby").session().await;
-        until("the standby reports its scan", PATIENCE, async || {
-            standby.holds(&scanned).await.then_some(())
-        })
-        .await;
+        standby.await_true(&scanned).await;
         assert!(!rig.bed.publisher().await.holds(&scanned).await, "{table}");
     }
 
@@ -88,8 +85,7 @@ mod long {
         let mut pipeline = set_up(&rig, "TABLE t", &[]).await;
         let grant = format!("GRANT ALL ON other TO {}", bed.name);
         bed.both(&grant).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.catch_up().await;
 
         // The stream applies these rows before the request, and the standby lacks them.
@@ -106,20 +102,17 @@ mod long {
         publisher.run(&change(1)).await;
         fill(&publisher, "other", 500).await;
         pipeline.catch_up().await;
-        let subscriber = bed.subscriber().await;
-        subscriber.run("DELETE FROM t WHERE id > 1500").await;
-        pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
+        bed.run_on_subscriber("DELETE FROM t WHERE id > 1500").await;
+        pipeline.succeed(&["resync", "t", "--yes"]).await;
         let awaited = event("standby_replay_awaited");
         pipeline.producer().expect_in_log(awaited);
         pipeline.consumer().expect_in_log("");
         let mut id = 1;
-        until("status says why the copy waits", PATIENCE, async || {
+        eventually("status says why the copy waits", async || {
             id += 2;
             publisher.run(&change(id)).await;
             let status = pipeline.run(&["status", "--json"]).await.stdout;
-            status
-                .contains("until the standby has replayed")
-                .then_some(())
+            status.contains("until the standby has replayed")
         })
         .await;
 
@@ -129,8 +122,7 @@ mod long {
         publisher.run(&change(id + 2)).await;
         let ready = event("table_ready").with("public.other");
         pipeline.consumer().wait_for_log(ready).await;
-        pipeline.catch_up().await;
-        pipeline.terminate().await;
+        pipeline.finish().await;
         for table in ["t", "other"] {
             assert_scanned_on_standby(&rig, table).await;
         }
@@ -198,22 +190,21 @@ mod long {
         let bed = &rig.bed;
         bed.both(TABLES).await;
         let mut pipeline = set_up(&rig, "ALL TABLES", &[SLOT_ON_STANDBY]).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.catch_up().await;
 
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         let backlog = "
             DO $$ BEGIN FOR n IN 1..400 LOOP
                 INSERT INTO t SELECT n * 10 + i, 'small' FROM generate_series(0, 9) i;
                 COMMIT;
             END LOOP; PERFORM pg_sleep(1); END $$";
-        bed.publisher().await.run(backlog).await;
+        bed.run_on_publisher(backlog).await;
         let standby = rig.server("standby");
         standby.await_replay("publisher").await;
         start_producer_with(&mut pipeline, "producer.catch_up_bytes=50000");
         let producer = pipeline.producer();
-        producer.wait_for_log(event("catch_up_ended")).await;
+        producer.await_event("catch_up_ended").await;
         assert_eq!(producer.count_in_log(event("catch_up_refused")), 0);
         producer.expect_in_log("");
 
@@ -227,12 +218,8 @@ mod long {
                 .unwrap()
                 .count_in_log(event("lanes_claimed"))
         };
-        until("the producer reconnects", PATIENCE, async || {
-            (claims() > 1).then_some(())
-        })
-        .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        eventually("the producer reconnects", async || claims() > 1).await;
+        pipeline.catch_up_equal(&bed).await;
         assert_no_decoding_on_primary(&rig).await;
 
         pipeline.consumer().expect_in_log("");
@@ -247,11 +234,8 @@ mod long {
         let url = as_role(&standby.url(), &bed.name);
         start_producer_with(&mut pipeline, &format!("publisher.url={url}"));
         let subscriber = bed.subscriber().await;
-        until("the new primary's row arrives", PATIENCE, async || {
-            let select = "SELECT EXISTS (SELECT FROM other WHERE id = -1)";
-            subscriber.holds(select).await.then_some(())
-        })
-        .await;
+        let select = "SELECT EXISTS (SELECT FROM other WHERE id = -1)";
+        subscriber.await_true(select).await;
         pipeline.terminate().await;
     }
 }

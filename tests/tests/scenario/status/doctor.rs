@@ -38,13 +38,6 @@ async fn session(url: &str, sql: &str) -> (Session, String) {
     (session, format!("pg_terminate_backend({pid})"))
 }
 
-async fn until_true(session: &Session, sql: &str) {
-    until(sql, PATIENCE, async || {
-        session.holds(sql).await.then_some(())
-    })
-    .await;
-}
-
 /// Streams WAL as a standby does, and reports `xmin` as its feedback.
 async fn standby(admin: &Session, slot: &str, xmin: u32) -> TcpStream {
     let frame =
@@ -69,7 +62,7 @@ async fn the_consumer_and_doctor_name_the_transaction_that_hides_an_index() {
     let bed = Bed::new().await.bare();
     bed.both("CREATE TABLE t (id int, v int); INSERT INTO t SELECT generate_series(1, 50), 0")
         .await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     publisher.run("ALTER TABLE t ADD PRIMARY KEY (id)").await;
     let mut pipeline = bed.set_up(&bed.config()).await;
     let (old, fix) = session(&bed.subscriber_url, "BEGIN").await;
@@ -77,15 +70,14 @@ async fn the_consumer_and_doctor_name_the_transaction_that_hides_an_index() {
     subscriber.run("UPDATE t SET v = v").await;
     subscriber.run("ALTER TABLE t ADD PRIMARY KEY (id)").await;
     publisher.run("UPDATE t SET v = 1").await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     let report = servers(&doctor(&bed.subscriber_url, &["--json"]).await);
     find(
         &report[0],
         "indcheckxmin",
         &["t_pkey", "broken HOT chains", &xid, &fix],
     );
-    let consumer = pipeline.consumer().expect_in_log(event("index_unusable"));
+    let consumer = pipeline.consumer().expect_event("index_unusable");
     consumer
         .wait_for_log(event("index_unusable").with(&xid))
         .await;
@@ -117,7 +109,9 @@ async fn a_session_that_waits_for_a_lock_is_listed_once_and_not_as_a_long_transa
             .parse()
             .unwrap();
         running.spawn(async move { drop(waiter.batch_execute(sql).await) });
-        until_true(&admin, &format!("SELECT pg_blocking_pids({pid}) <> '{{}}'")).await;
+        admin
+            .await_true(&format!("SELECT pg_blocking_pids({pid}) <> '{{}}'"))
+            .await;
         pids.push(pid);
     }
     let report = &servers(&doctor(url, &["--json"]).await)[0];
@@ -136,6 +130,7 @@ async fn a_session_that_waits_for_a_lock_is_listed_once_and_not_as_a_long_transa
 
 mod long {
     use walbraid_tests::stack::Server;
+    use walbraid_tests::text::AssertText;
 
     use super::*;
 
@@ -192,16 +187,12 @@ mod long {
             let session = Session::open(url).await;
             running.spawn(async move { drop(session.batch_execute(sql).await) });
         }
-        until_true(
-            &admin,
-            "SELECT count(*) = 3 FROM pg_locks WHERE NOT granted",
-        )
-        .await;
-        until_true(
-            &admin,
-            "SELECT pg_stat_get_dead_tuples('t'::regclass) >= 3000",
-        )
-        .await;
+        admin
+            .await_true("SELECT count(*) = 3 FROM pg_locks WHERE NOT granted")
+            .await;
+        admin
+            .await_true("SELECT pg_stat_get_dead_tuples('t'::regclass) >= 3000")
+            .await;
 
         let report = &servers(&doctor(url, &["--json"]).await.expect(5))[0];
         assert_eq!(report["not_visible"], serde_json::json!([]));
@@ -246,9 +237,7 @@ mod long {
             .await
             .expect(5)
             .stdout;
-        for text in ["GRANT pg_read_all_stats TO guest", &idle.1, "public.hidden"] {
-            assert!(limited.contains(text), "{text}: {limited}");
-        }
+        limited.assert_has(&["GRANT pg_read_all_stats TO guest", &idle.1, "public.hidden"]);
 
         // The printed statements fix everything, also what the first round leaves behind.
         drop(standbys);
@@ -283,16 +272,15 @@ mod long {
         let bed = Bed::on(Stack::own(16, 18).await).await.bare();
         bed.both("CREATE TABLE log (v int)").await;
         let mut pipeline = bed.pipeline().await;
-        bed.publisher().await.run(&subtransactions(100)).await;
+        bed.run_on_publisher(&subtransactions(100)).await;
         pipeline.catch_up().await;
-        let report = servers(&pipeline.run(&["doctor", "--json"]).await.expect(0));
+        let report = servers(&pipeline.succeed(&["doctor", "--json"]).await);
         for server in [&report[0], &report[1]] {
             assert_eq!(server["findings"], serde_json::json!([]));
         }
         let report = pipeline
-            .run(&["doctor", "--json", "--max-wal", "0"])
-            .await
-            .expect(5);
+            .exit_with(5, &["doctor", "--json", "--max-wal", "0"])
+            .await;
         find(&servers(&report)[0], "lagging_slot", &[&bed.name]);
         pipeline.terminate().await;
 
@@ -307,7 +295,7 @@ mod long {
         admin.run("CREATE INDEX hidden ON log (v)").await;
         admin.run(&subtransactions(151_000)).await;
         admin.run("SELECT pg_switch_wal(); CHECKPOINT").await;
-        let report = &servers(&pipeline.run(&["doctor", "--json"]).await.expect(6))[0];
+        let report = &servers(&pipeline.exit_with(6, &["doctor", "--json"]).await)[0];
         find(
             report,
             "old_snapshot_threshold",
@@ -318,7 +306,7 @@ mod long {
         find(report, "invalidated_slot", &[&bed.name]);
 
         bed.stack.stop(Server::Subscriber).await;
-        let report = servers(&pipeline.run(&["doctor", "--json"]).await.expect(10));
+        let report = servers(&pipeline.exit_with(10, &["doctor", "--json"]).await);
         find(&report[0], "invalidated_slot", &[]);
         assert!(report[1]["error"].is_string());
     }

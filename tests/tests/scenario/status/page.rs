@@ -5,6 +5,7 @@ mod stream;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Process, await_listener};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::trouble::TARGET;
 
 use self::browser::Browser;
@@ -32,13 +33,10 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
     let pipeline = bed.set_up(&config).await;
     let mut process = Process::start(&pipeline.config, &["run"]);
     process.expect_in_log("onerror");
-    pipeline.run(&["wait"]).await.expect(0);
-    bed.subscriber()
-        .await
-        .run(&format!("DELETE FROM {table}"))
-        .await;
+    pipeline.succeed(&["wait"]).await;
+    bed.run_on_subscriber(&format!("DELETE FROM {table}")).await;
     publisher.run(&format!("UPDATE {table} SET n = 2")).await;
-    pipeline.run(&["wait"]).await.expect(0);
+    pipeline.succeed(&["wait"]).await;
 
     let mut browser = open_page(&process).await;
     let drawn = ["Throughput: ", "Lag: ", "<td>update_missing</td><td>1</td>"];
@@ -54,18 +52,15 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
     ] {
         assert!(page.contains(text), "{text} is not in {page}");
     }
-    assert!(
-        !page.contains("<img") && !page.contains("private"),
-        "{page}"
-    );
+    page.assert_lacks(&["<img", "private"]);
     process.terminate().await;
 }
 
 #[tokio::test]
 async fn the_page_of_a_process_shows_a_retrying_lane() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
-        .await;
+    let bed =
+        Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
+            .await;
     let mut config = bed.config();
     config
         .set("consumer", "lock_timeout_ms", 300)
@@ -74,7 +69,7 @@ async fn the_page_of_a_process_shows_a_retrying_lane() {
     pipeline.consumer().expect(&[TARGET]);
     let holder = bed.subscriber().await;
     holder.run("BEGIN; SELECT FROM t FOR UPDATE").await;
-    bed.publisher().await.run("UPDATE t SET v = 2").await;
+    bed.run_on_publisher("UPDATE t SET v = 2").await;
 
     let mut browser = open_page(pipeline.consumer()).await;
     let page = browser.wait_for(&[">retrying<"]).await;
@@ -91,7 +86,7 @@ mod long {
     async fn the_status_page_of_an_exporter_shows_its_events_and_hides_the_lanes() {
         let bed = Bed::new().await.bare();
         let table = "CREATE TABLE t AS SELECT generate_series(1, 1234) id";
-        bed.publisher().await.run(table).await;
+        bed.run_on_publisher(table).await;
         let mut config = bed.config();
         config.remove_section("subscriber");
         config
@@ -99,7 +94,7 @@ mod long {
             .text("metrics", "listen", "127.0.0.1:0");
         let pipeline = bed.set_up(&config).await;
         let process = Process::start(&pipeline.config, &["run"]);
-        pipeline.run(&["wait"]).await.expect(0);
+        pipeline.succeed(&["wait"]).await;
         let row = "<td>running</td><td>1,234</td><td>1,234</td><td>0</td><td>0</td>";
         let page = open_page(&process).await.wait_for(&[row]).await;
         assert!(!page.contains("Lanes"), "{page}");

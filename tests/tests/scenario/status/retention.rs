@@ -7,10 +7,9 @@ mod long {
 
     use serde_json::Value;
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, until};
 
     use crate::export::alone;
 
@@ -22,12 +21,8 @@ mod long {
             &format!("status warns of {names:?}"),
             PATIENCE,
             async || {
-                let status = pipeline
-                    .run(&["status", "--json", "--verbose"])
-                    .await
-                    .expect(0)
-                    .stdout;
-                let status: Value = serde_json::from_str(&status).unwrap();
+                let outcome = pipeline.succeed(&["status", "--json", "--verbose"]).await;
+                let status = outcome.json();
                 let readers = status["retention"]["readers"].as_array()?;
                 let warnings = status["retention"]["warnings"].as_array()?;
                 let is_expected = |reader: &Value| {
@@ -47,7 +42,7 @@ mod long {
 
     async fn await_metric(pipeline: &Pipeline, reader: &str) {
         let page = Process::start(&pipeline.config, &["status", "--listen", "127.0.0.1:0"]);
-        page.wait_for_log(event("status_page_served")).await;
+        page.await_event("status_page_served").await;
         let log = page.log().join("\n");
         let rest = log.split_once("served at http://").unwrap().1;
         let address = rest.split(['/', ' ', '\n']).next().unwrap();
@@ -72,8 +67,7 @@ mod long {
     #[tokio::test]
     async fn the_slot_and_the_rules_are_known_after_the_claim_has_expired() {
         for lanes in [1, 2] {
-            let bed = Bed::new().await.bare();
-            bed.both(TABLE).await;
+            let bed = Bed::bare_with(TABLE).await;
             let mut config = bed.config();
             config.set("kafka", "partitions", lanes);
             let mut pipeline = bed.pipeline_with(&config).await;
@@ -85,7 +79,7 @@ mod long {
                 publisher.run("TRUNCATE t").await;
             }
             pipeline.catch_up().await;
-            pipeline.producer.take().unwrap().kill().await;
+            pipeline.kill_producer().await;
             publisher.until_free(&bed.name).await;
             let starts = Vec::from_iter((0..lanes).map(|_| 3));
             bed.topic.delete_before_each(&starts).await;
@@ -95,7 +89,7 @@ mod long {
             let copy = format!("SELECT pg_copy_logical_replication_slot('{slot}', '{twin}')");
             publisher.run(&copy).await;
             bed.write(config.text("publisher", "slot", &twin), "walbraid");
-            let refusal = pipeline.run(&["produce"]).await.stops(2);
+            let refusal = pipeline.fail(2, &["produce"]).await;
             assert!(refusal.contains("was written from slot"), "{refusal}");
             publisher.until_free(&twin).await;
             let removal = format!("SELECT pg_drop_replication_slot('{twin}')");
@@ -105,12 +99,9 @@ mod long {
                 config.text("lanes", "key", "id");
             }
             bed.write(config.text("publisher", "slot", slot), "walbraid");
-            pipeline.start_producer();
-            pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+            pipeline.spawn_producer().expect(&[CARRYING, SLOT_IN_USE]);
             publisher.run("INSERT INTO t VALUES (1)").await;
-            pipeline.catch_up().await;
-            bed.assert_equal().await;
-            pipeline.terminate().await;
+            pipeline.finish_equal(&bed).await;
         }
     }
 
@@ -118,19 +109,15 @@ mod long {
     #[tokio::test]
     async fn a_stream_starts_after_its_first_records_have_expired() {
         for lanes in [1, 2] {
-            let bed = Bed::new().await.bare();
-            bed.both(TABLE).await;
+            let bed = Bed::bare_with(TABLE).await;
             let mut config = bed.config();
             config.set("kafka", "partitions", lanes);
             let mut pipeline = bed.set_up(&config).await;
             let starts = Vec::from_iter((0..lanes).map(|_| 1));
             bed.topic.delete_before_each(&starts).await;
-            bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-            pipeline.start_consumer();
-            pipeline.start_producer();
-            pipeline.catch_up().await;
-            bed.assert_equal().await;
-            pipeline.terminate().await;
+            bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
+            pipeline.start();
+            pipeline.finish_equal(&bed).await;
         }
     }
 
@@ -144,30 +131,28 @@ mod long {
         let wait = ["wait", "--timeout", "55"];
         pipeline.start_producer();
         let exporter = Process::start(&pipeline.config, &["export"]);
-        pipeline.run(&wait).await.expect(0);
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.succeed(&wait).await;
+        pipeline.terminate_with(exporter).await;
         publisher.until_free(&bed.name).await;
         publisher.run("INSERT INTO t VALUES (3)").await;
         let slot = &bed.name;
         let advance = format!("SELECT pg_replication_slot_advance('{slot}', pg_current_wal_lsn())");
         publisher.run(&advance).await;
-        let stale = pipeline.run(&["setup"]).await.stops(32);
+        let stale = pipeline.fail(32, &["setup"]).await;
         assert!(stale.contains("empty the topic"), "{stale}");
 
         bed.topic.empty(0).await;
         publisher.run("INSERT INTO t VALUES (2)").await;
-        let refusal = pipeline.run(&["produce"]).await.stops(34);
+        let refusal = pipeline.fail(34, &["produce"]).await;
         assert!(refusal.contains("walbraid setup"), "{refusal}");
 
-        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.succeed(&["setup"]).await;
         pipeline.start_producer();
         let mut exporter = Process::start(&pipeline.config, &["export"]);
-        exporter.expect_in_log(event("export_incomplete"));
-        let report = pipeline.run(&wait).await.expect(0).stderr;
+        exporter.expect_event("export_incomplete");
+        let report = pipeline.succeed(&wait).await.stderr;
         assert!(report.contains("the export was reset"), "{report}");
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 
     #[tokio::test]
@@ -175,7 +160,7 @@ mod long {
         let bed = Bed::new().await.bare();
         let other = Bed::new().await.bare();
         bed.both(TABLE).await;
-        other.subscriber().await.run(TABLE).await;
+        other.run_on_subscriber(TABLE).await;
         let mut config = bed.config();
         // The heartbeats keep the only segment new, so Kafka deletes nothing.
         config.set("producer", "heartbeat_idle_interval_ms", 1_000);
@@ -204,11 +189,11 @@ mod long {
         let export = format!("export {}", bed.name);
         bed.topic.configure("retention.ms", "20000").await;
         await_warnings(&first, &[]).await;
-        second.consumer.take().unwrap().terminate().await;
+        second.terminate_consumer().await;
         publisher.run("INSERT INTO t VALUES (2)").await;
         first.catch_up().await;
         exporter.terminate().await;
-        first.consumer.take().unwrap().terminate().await;
+        first.terminate_consumer().await;
         await_warnings(&first, &[&further]).await;
 
         publisher.run("INSERT INTO t VALUES (3)").await;
@@ -221,9 +206,9 @@ mod long {
 
         // This also resets retention.ms to the broker's default.
         bed.topic.configure("retention.bytes", "100").await;
-        until("status names the size limit", PATIENCE, async || {
+        eventually("status names the size limit", async || {
             let text = first.run(&["status", "--verbose"]).await.expect(0).stdout;
-            text.contains("topic's retention.bytes").then_some(())
+            text.contains("topic's retention.bytes")
         })
         .await;
         first.start_consumer();

@@ -9,9 +9,7 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::wait::moment;
 
-    use crate::table_sync::{
-        assert_synchronized, block_writes, initial, resync, until_table, until_true,
-    };
+    use crate::table_sync::{assert_synchronized, block_writes, initial, resync, until_table};
 
     /// Resyncs `t`, and holds it between its load and its replay until the session is dropped.
     async fn hold_replay(bed: &Bed) -> (Pipeline, Session) {
@@ -26,8 +24,7 @@ mod long {
             )
             .await;
         let latch = block_writes(bed, "latch").await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         until_table(&subscriber, "t", "state = 'catching_up'").await;
         (pipeline, latch)
     }
@@ -42,13 +39,13 @@ mod long {
     async fn until_parked(bed: &Bed, transactions: u32) {
         let count = "count(DISTINCT commit_lsn)";
         let sql = format!("SELECT {count} = {transactions} FROM walbraid.parked");
-        until_true(&bed.subscriber().await, &sql).await;
+        bed.subscriber().await.await_true(&sql).await;
     }
 
     #[tokio::test]
     async fn a_table_that_changes_faster_than_its_replay_becomes_ready() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
             .await;
         // Each change takes 50 ms until the table is ready, and must follow the one before it.
@@ -76,10 +73,7 @@ mod long {
         };
         let copy = async {
             drop(latch);
-            pipeline
-                .consumer()
-                .wait_for_log(event("lanes_paused"))
-                .await;
+            pipeline.consumer().await_event("lanes_paused").await;
             until_table(&subscriber, "t", "state = 'ready'").await;
             is_ready.store(true, Ordering::Relaxed);
         };
@@ -91,7 +85,7 @@ mod long {
     #[tokio::test]
     async fn parked_changes_are_folded() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, n int);
              INSERT INTO t SELECT generate_series(0, 9), 0",
@@ -106,7 +100,7 @@ mod long {
         let updates = "SELECT n_tup_upd FROM pg_stat_user_tables WHERE relname = 't'";
         let has_ended = "SELECT count(*) = 0 FROM pg_stat_activity
                          WHERE datname = current_database() AND application_name LIKE '% copy'";
-        until_true(&subscriber, has_ended).await;
+        subscriber.await_true(has_ended).await;
         let updates: u32 = subscriber.value(updates).await.parse().unwrap();
         assert!((10..10_000).contains(&updates), "{updates} of 20,000");
     }
@@ -114,7 +108,7 @@ mod long {
     #[tokio::test]
     async fn a_missing_row_in_a_fold_or_a_large_transaction_marks_the_table() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, v text);
              INSERT INTO t SELECT generate_series(1, 40000), ''",
@@ -123,8 +117,8 @@ mod long {
         let (mut pipeline, latch) = hold_replay(&bed).await;
         pipeline
             .consumer()
-            .expect_in_log(event("row_missing"))
-            .expect_in_log(event("table_out_of_sync"));
+            .expect_event("row_missing")
+            .expect_event("table_out_of_sync");
         subscriber.run("DELETE FROM t WHERE id = 30000").await;
         publisher
             .run("UPDATE t SET v = 'folded' WHERE id BETWEEN 29000 AND 31000")
@@ -141,9 +135,8 @@ mod long {
         let cause = "SELECT cause FROM walbraid.out_of_sync";
         assert_eq!(subscriber.value(cause).await, "update_missing");
         let conflicts = "SELECT string_agg(conflict_type, ' ' ORDER BY id) FROM walbraid.conflicts";
-        assert_eq!(
-            subscriber.value(conflicts).await,
-            "update_missing update_missing delete_missing"
-        );
+        subscriber
+            .assert_value(conflicts, "update_missing update_missing delete_missing")
+            .await;
     }
 }

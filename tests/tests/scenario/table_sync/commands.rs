@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use serde_json::Value;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Outcome, run, run_under};
+use walbraid_tests::text::AssertText;
 
 fn assert_says(outcome: Outcome, code: i32, text: &str) {
     let outcome = outcome.expect(code);
@@ -15,7 +15,7 @@ fn assert_says(outcome: Outcome, code: i32, text: &str) {
 #[tokio::test]
 async fn setup_refuses_a_copy_that_cannot_work_before_it_changes_anything() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     // Only pg_dump can create an operator.
     let schema = "CREATE OPERATOR <-> (function = int4mi, leftarg = int, rightarg = int);
         CREATE TABLE t (id int PRIMARY KEY, gap int DEFAULT (1 <-> 2))";
@@ -55,26 +55,18 @@ async fn setup_refuses_a_copy_that_cannot_work_before_it_changes_anything() {
         bed.publisher_url.split_once('@').unwrap().1
     );
     let checked = pipeline.run(&["check", "--set", &url]).await;
-    assert!(
-        checked.stdout.contains("already has rows"),
-        "{}",
-        checked.stdout
-    );
+    checked.stdout.assert_has(&["already has rows"]);
     assert_says(checked, 12, "GRANT SELECT ON \"public\".\"t\"");
     publisher.run(&format!("DROP ROLE {role}")).await;
 
-    assert!(
-        subscriber
-            .holds("SELECT to_regnamespace('walbraid') IS NULL")
-            .await
-    );
-    assert!(
-        publisher
-            .holds(
-                "SELECT count(*) = 0 FROM pg_replication_slots WHERE database = current_database()"
-            )
-            .await
-    );
+    subscriber
+        .assert_true("SELECT to_regnamespace('walbraid') IS NULL")
+        .await;
+    publisher
+        .assert_true(
+            "SELECT count(*) = 0 FROM pg_replication_slots WHERE database = current_database()",
+        )
+        .await;
     assert!(!bed.topic.exists().await);
 }
 
@@ -83,14 +75,13 @@ mod long {
 
     #[tokio::test]
     async fn copies_are_requested_reported_and_awaited() {
-        let bed = Bed::new().await.bare();
-        bed.both(
+        let bed = Bed::bare_with(
             "CREATE TABLE t (id int PRIMARY KEY);
              CREATE TABLE u (id int PRIMARY KEY) PARTITION BY LIST (id);
              CREATE TABLE u_rest PARTITION OF u DEFAULT",
         )
         .await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run("INSERT INTO t SELECT generate_series(1, 1000); INSERT INTO u TABLE t")
             .await;
@@ -101,12 +92,9 @@ mod long {
             .run(&["wait", "--lsn", "0/1", "--timeout", "3"])
             .await;
         assert_says(early, 3, "0 of 2 copies finished");
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
-        let status: Value = serde_json::from_str(&status).unwrap();
+        pipeline.start();
+        pipeline.catch_up_equal(&bed).await;
+        let status = pipeline.succeed(&["status", "--json"]).await.json();
         let table = &status["tables"][0];
         assert!(
             table["state"] == "ready" && table["rows"] == 1000 && table["bytes"] == 10_000,
@@ -130,19 +118,16 @@ mod long {
             "public.u_rest",
         );
         pipeline.catch_up().await;
-        assert!(
-            subscriber
-                .holds("SELECT (SELECT count(*) FROM t) = 1 AND count(*) = 1000 FROM u")
-                .await
-        );
+        subscriber
+            .assert_true("SELECT (SELECT count(*) FROM t) = 1 AND count(*) = 1000 FROM u")
+            .await;
         let remote = bed.write(config.remove_section("publisher"), "remote");
         assert_says(
             run(&remote, &["resync", "--all", "--yes"]).await,
             0,
             "2 tables",
         );
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
 
         pipeline.terminate().await;
         publisher.until_free(&bed.name).await;

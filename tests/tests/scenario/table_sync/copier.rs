@@ -5,7 +5,6 @@ mod client;
 use serde_json::json;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 
 use self::client::Client;
 
@@ -232,7 +231,7 @@ mod long {
             .await;
         client.send("request", &["tiny"]).await;
         client.copies(&["tiny"]).await;
-        pipeline.producer.take().unwrap().kill().await;
+        pipeline.kill_producer().await;
         let mut unlimited = Process::start(&bed.write(&configure(&bed), "unlimited"), &["produce"]);
         unlimited.expect(&[SLOT_IN_USE]);
         assert_eq!(
@@ -250,11 +249,7 @@ mod long {
         let mut pipeline = bed
             .set_up(configure(&bed).set("snapshot", "max_bytes_per_second", 400_000))
             .await;
-        pipeline.start_producer();
-        pipeline
-            .producer()
-            .wait_for_log(event("lanes_claimed"))
-            .await;
+        pipeline.spawn_producer().await_event("lanes_claimed").await;
         for kind in ["statement", "transaction", "idle_in_transaction_session"] {
             publisher
                 .run(&format!(
@@ -301,10 +296,7 @@ mod long {
             .await;
         let (client, tables) = (Client::new(&bed).await, ["denied", "policed", "by_column"]);
         client.send("request", &tables).await;
-        pipeline.start_producer();
-        pipeline
-            .producer()
-            .expect_in_log(event("table_read_failed"));
+        pipeline.spawn_producer().expect_event("table_read_failed");
         for refused in client
             .histories(&tables[..2], |one| one.failure["kind"] == "denied")
             .await

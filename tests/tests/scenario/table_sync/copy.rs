@@ -1,8 +1,8 @@
 //! `setup --copy`: the rows that are there before a stream begins.
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
-use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, run, signal_process};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::wait::{PATIENCE, until};
 
 const SLOTS: &str = "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()";
@@ -27,9 +27,7 @@ async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() 
         .await
         .expect(2)
         .stderr;
-    for part in ["exit status: 7", "have row filters", "public.t"] {
-        assert!(failed.contains(part), "{part}: {failed}");
-    }
+    failed.assert_has(&["exit status: 7", "have row filters", "public.t"]);
     let mut pipeline = bed.not_set_up(&bed.config());
     assert_eq!(publisher.value(SLOTS).await, "0");
 
@@ -58,9 +56,7 @@ async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() 
         let rows = reader
             .value("SELECT string_agg(format('(%s)', id), ', ') FROM t")
             .await;
-        bed.subscriber()
-            .await
-            .run(&format!("INSERT INTO t VALUES {rows}"))
+        bed.run_on_subscriber(&format!("INSERT INTO t VALUES {rows}"))
             .await;
         std::fs::write(&copied, "").unwrap();
         rows
@@ -76,25 +72,18 @@ async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() 
     // To the snapshot it is empty since it was rewritten.
     let told = "table \"public\".\"wide\" was rewritten";
     assert!(warned.contains(told), "{warned}");
-    bed.subscriber()
-        .await
-        .run("INSERT INTO wide VALUES (1)")
-        .await;
-    let late = pipeline.run(&arguments).await.stops(2);
+    bed.run_on_subscriber("INSERT INTO wide VALUES (1)").await;
+    let late = pipeline.fail(2, &arguments).await;
     assert!(late.contains("cannot use --copy"), "{late}");
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.start();
+    pipeline.finish_equal(&bed).await;
 }
 
 /// An interrupt takes the slot away. What a setup that was killed copied is half of it: nothing
 /// goes on from there.
 #[tokio::test]
 async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1), (2)").await;
     let pipeline = bed.not_set_up(&bed.config());
@@ -105,7 +94,7 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     let mut setup = Process::start(&pipeline.config, &["setup", "--copy", "sleep 300; true"]);
     setup.wait_for_log("copying the rows").await;
     signal_process(setup.pid(), "TERM");
-    setup.expect_in_log(event("copy_command_awaited"));
+    setup.expect_event("copy_command_awaited");
     assert!(setup.stops(2).await.contains("interrupted"));
     assert_eq!(publisher.value(SLOTS).await, "0");
 
@@ -114,8 +103,8 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     let mut setup = Process::start(&pipeline.config, &["setup", "--copy", deaf]);
     setup.wait_for_log("deaf").await;
     signal_process(setup.pid(), "TERM");
-    setup.wait_for_log(event("copy_command_awaited")).await;
-    setup.expect_in_log(event("copy_command_awaited"));
+    setup.await_event("copy_command_awaited").await;
+    setup.expect_event("copy_command_awaited");
     signal_process(setup.pid(), "TERM");
     assert!(setup.stops(2).await.contains("interrupted"));
     assert_eq!(publisher.value(SLOTS).await, "0");
@@ -124,13 +113,10 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     setup.wait_for_log("copying the rows").await;
     setup.kill().await;
     for arguments in [&["setup"][..], &copy] {
-        let half = pipeline.run(arguments).await.stops(2);
-        assert!(
-            half.contains("was interrupted or is still running"),
-            "{half}"
-        );
+        let half = pipeline.fail(2, arguments).await;
+        half.assert_has(&["was interrupted or is still running"]);
     }
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.succeed(&["teardown"]).await;
     assert_eq!(publisher.value(SLOTS).await, "0");
 
     // Of the tables that the command leaves empty, only one has a published row.
@@ -148,7 +134,7 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
         "--copy",
         "false | cat",
     ];
-    let warned = pipeline.run(&arguments).await.expect(0).stderr;
+    let warned = pipeline.succeed(&arguments).await.stderr;
     assert!(warned.contains("left empty: public.t"), "{warned}");
     let marks = "SELECT string_agg(table_name || ' ' || cause, ', ') FROM walbraid.out_of_sync";
     let marks = bed.subscriber().await.value(marks).await;
@@ -171,8 +157,7 @@ async fn a_setup_that_has_copied_ends_when_it_is_told_to() {
     setup.wait_for_log("first record of the topic").await;
     signal_process(setup.pid(), "TERM");
     let interrupted = setup.stops(1).await;
-    assert!(interrupted.contains("interrupted"), "{interrupted}");
-    assert!(interrupted.contains("The slot remains"), "{interrupted}");
+    interrupted.assert_has(&["interrupted", "The slot remains"]);
     subscriber.run("ROLLBACK").await;
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
 }

@@ -3,7 +3,6 @@
 mod long {
     use rdkafka::Message;
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::log::event;
     use walbraid_tests::topic::Topic;
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -25,9 +24,9 @@ mod long {
     async fn only_tables_with_identical_portable_types_are_copied_in_binary() {
         let bed = Bed::new().await.bare();
         let types = "CREATE TYPE phase AS ENUM ('new', 'payé'); CREATE TYPE kind AS (n int)";
-        bed.publisher().await.run(types).await;
+        bed.run_on_publisher(types).await;
         let types = "CREATE TYPE phase AS ENUM ('new', 'payé'); CREATE TYPE kind AS ENUM ('(1)')";
-        bed.subscriber().await.run(types).await;
+        bed.run_on_subscriber(types).await;
         bed.both(
             "CREATE TABLE same (id int PRIMARY KEY, t text[], n numeric, p phase, last int2);
              CREATE TABLE other_kind (id int PRIMARY KEY, v kind);
@@ -36,21 +35,18 @@ mod long {
              CREATE TABLE retyped (id int PRIMARY KEY, v int)",
         )
         .await;
-        bed.publisher()
-            .await
-            .run(
-                "INSERT INTO same SELECT g, '{é,NULL}', g / 7.0, 'payé', -1
+        bed.run_on_publisher(
+            "INSERT INTO same SELECT g, '{é,NULL}', g / 7.0, 'payé', -1
              FROM generate_series(1, 30000) g; INSERT INTO other_kind VALUES (1, '(1)');
              INSERT INTO named VALUES (1, 'same'); INSERT INTO retyped VALUES (1, 5)",
-            )
-            .await;
+        )
+        .await;
         let mut pipeline = bed
             .set_up(bed.config().text("snapshot", "mode", "initial"))
             .await;
-        pipeline.start_consumer();
         pipeline
-            .consumer()
-            .expect_in_log(event("table_copy_failed"))
+            .spawn_consumer()
+            .expect_event("table_copy_failed")
             .expect_in_log("retyped");
         let first_request = until("the copies are requested", PATIENCE, async || {
             let requests = find_control_messages(&bed, r#""type":"request""#).await;
@@ -64,19 +60,14 @@ mod long {
             "{accepted:?}"
         );
         // The bytes of an integer would be a valid float.
-        bed.subscriber()
-            .await
-            .run("ALTER TABLE retyped ALTER v TYPE float4")
+        bed.run_on_subscriber("ALTER TABLE retyped ALTER v TYPE float4")
             .await;
         pipeline.start_producer();
         let (subscriber, ready) = (
             bed.subscriber().await,
             "SELECT bool_and(state = 'ready') FROM walbraid.table_sync",
         );
-        until("the tables are ready", PATIENCE, async || {
-            subscriber.holds(ready).await.then_some(())
-        })
-        .await;
+        subscriber.await_true(ready).await;
         // The comparison needs types of the same kind.
         let convert = "ALTER TYPE kind RENAME TO former_kind; CREATE TYPE kind AS (n int);
                        ALTER TABLE other_kind ALTER v TYPE kind USING v::text::kind";
@@ -101,34 +92,26 @@ mod long {
     #[tokio::test]
     async fn indexes_and_foreign_keys_are_built_together_and_resume_after_a_kill() {
         let bed = Bed::new().await.bare();
-        let publisher = bed.publisher().await;
-        let subscriber = bed.subscriber().await;
+        let (publisher, subscriber) = bed.sessions().await;
         let schema = "CREATE TABLE a (id int PRIMARY KEY, v int, w int);
             CREATE INDEX ON a (v); CREATE INDEX ON a (w); INSERT INTO a VALUES (1, 1, 1);
             CREATE TABLE b (id int PRIMARY KEY REFERENCES a); INSERT INTO b VALUES (1);
             ALTER TABLE a ADD FOREIGN KEY (v) REFERENCES b, ADD FOREIGN KEY (w) REFERENCES b";
         publisher.run(schema).await;
         let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
-        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        pipeline.succeed(&["setup", "--create-schema"]).await;
         subscriber.run(HOLD_STATEMENTS).await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         for lock in [1, 2] {
             let held = format!("pg_locks WHERE objid = {lock} AND classid = 0 AND NOT granted");
             let are_held = format!("SELECT count(*) = 2 FROM {held}");
-            until("two statements run together", PATIENCE, async || {
-                subscriber.holds(&are_held).await.then_some(())
-            })
-            .await;
+            subscriber.await_true(&are_held).await;
             let killed = subscriber
                 .value(&format!("SELECT array_agg(pid)::text FROM {held}"))
                 .await;
             pipeline.restart_consumer().await;
             let is_resumed = format!("SELECT count(*) > 0 FROM {held} AND pid <> ALL ('{killed}')");
-            until("a statement runs again", PATIENCE, async || {
-                subscriber.holds(&is_resumed).await.then_some(())
-            })
-            .await;
+            subscriber.await_true(&is_resumed).await;
             let unlock = format!("SELECT pg_advisory_unlock({lock})");
             subscriber.run(&unlock).await;
         }
@@ -148,24 +131,23 @@ mod long {
             CREATE TABLE leaf PARTITION OF p DEFAULT;
             CREATE TABLE c (id int PRIMARY KEY REFERENCES p, v int REFERENCES leaf);
             ALTER TABLE leaf ADD FOREIGN KEY (id) REFERENCES c";
-        bed.publisher().await.run(schema).await;
+        bed.run_on_publisher(schema).await;
         let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
-        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        pipeline.succeed(&["setup", "--create-schema"]).await;
         let subscriber = bed.subscriber().await;
         let stored = "SELECT count(*) = 3 FROM walbraid.deferred_ddl WHERE statement ~ 'VALIDATE'";
-        assert!(subscriber.holds(stored).await);
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        subscriber.assert_true(stored).await;
+        pipeline.start();
         pipeline.catch_up().await;
         let valid = "SELECT count(*) = 3 FROM pg_constraint
             WHERE connamespace = 'public'::regnamespace AND contype = 'f' AND conparentid = 0
                 AND convalidated";
-        assert!(subscriber.holds(valid).await);
+        subscriber.assert_true(valid).await;
         pipeline.terminate().await;
     }
 
     async fn set_up_late_key(bed: &Bed, option: &str) -> Pipeline {
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         publisher
             .run(
                 "CREATE TABLE large (id int PRIMARY KEY, v char(900)) WITH (fillfactor = 10);
@@ -178,7 +160,7 @@ mod long {
             .text("snapshot", "mode", "initial")
             .text("ddl", "mode", "replicate");
         let pipeline = bed.not_set_up(&config);
-        let warnings = pipeline.run(&["setup", option]).await.expect(0).stderr;
+        let warnings = pipeline.succeed(&["setup", option]).await.stderr;
         assert!(!warnings.contains("large"), "{warnings}");
         assert_eq!(subscriber.value(KEYS).await, "child_pkey");
         pipeline
@@ -188,39 +170,31 @@ mod long {
     async fn a_key_that_cannot_be_built_fails_the_copy_and_is_named_by_teardown() {
         let bed = Bed::new().await.bare();
         let mut pipeline = set_up_late_key(&bed, "--create-schema").await;
-        bed.subscriber()
-            .await
-            .run("CREATE SEQUENCE large_pkey")
-            .await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        let consumer = pipeline
-            .consumer()
-            .expect_in_log(event("table_copy_failed"));
-        consumer.wait_for_log(event("table_copy_failed")).await;
+        bed.run_on_subscriber("CREATE SEQUENCE large_pkey").await;
+        pipeline.start();
+        let consumer = pipeline.consumer().expect_event("table_copy_failed");
+        consumer.await_event("table_copy_failed").await;
         pipeline.terminate().await;
         bed.publisher().await.until_free(&bed.name).await;
-        let warnings = pipeline.run(&["teardown", "--yes"]).await.expect(0).stderr;
+        let warnings = pipeline.succeed(&["teardown", "--yes"]).await.stderr;
         assert!(warnings.contains("PRIMARY KEY (id)"), "{warnings}");
     }
 
     async fn check_late_key(option: &str, migration: &str) {
         let bed = Bed::new().await.bare();
         let mut pipeline = set_up_late_key(&bed, option).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-        let report = pipeline.run(&["check"]).await.expect(0).stdout;
+        let (publisher, subscriber) = bed.sessions().await;
+        let report = pipeline.succeed(&["check"]).await.stdout;
         assert!(!report.contains("no index"), "{report}");
         publisher
             .run(&format!("DELETE FROM large WHERE id = 9; {migration}"))
             .await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
+        pipeline.start();
         pipeline.catch_up().await;
         publisher
             .run("UPDATE large SET v = 'later' WHERE id < 50")
             .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
+        pipeline.catch_up_equal(&bed).await;
         assert_eq!(subscriber.value(KEYS).await, publisher.value(KEYS).await);
         pipeline.terminate().await;
     }

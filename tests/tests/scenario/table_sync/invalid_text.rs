@@ -4,7 +4,7 @@ use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 
 use crate::ddl::commands::assert_has;
 
@@ -27,13 +27,13 @@ async fn prepare(note_type: &str) -> Bed {
          INSERT INTO t SELECT n, repeat('é', 500), 'a' FROM generate_series(1, 3000) n;
          INSERT INTO t VALUES (0, '', 'secret' || chr(233))"
     );
-    bed.publisher().await.run(&rows).await;
+    bed.run_on_publisher(&rows).await;
     bed
 }
 
 async fn correct_values(bed: &Bed) {
     let update = "UPDATE t SET note = 'corrected' WHERE id = 0";
-    bed.publisher().await.run(update).await;
+    bed.run_on_publisher(update).await;
 }
 
 async fn check_copy(note_type: &str) {
@@ -41,11 +41,9 @@ async fn check_copy(note_type: &str) {
     let mut config = bed.config();
     config.text("snapshot", "mode", "initial");
     let mut pipeline = bed.set_up(&config).await;
-    pipeline.start_producer();
-    pipeline.producer().expect_in_log(ERROR);
-    pipeline.start_consumer();
-    pipeline.consumer().expect_in_log(ERROR);
-    let error = pipeline.run(&WAIT).await.stops(4);
+    pipeline.spawn_producer().expect_in_log(ERROR);
+    pipeline.spawn_consumer().expect_in_log(ERROR);
+    let error = pipeline.fail(4, &WAIT).await;
     assert_has(&error, &["table public.t has stopped", ERROR]);
     let producer = pipeline.producer();
     assert_eq!(producer.count_in_log(event("table_read_started")), 1);
@@ -53,7 +51,7 @@ async fn check_copy(note_type: &str) {
     assert!(!text.contains("0xe9") && !text.contains("secret"), "{text}");
 
     correct_values(&bed).await;
-    pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
+    pipeline.succeed(&["resync", "t", "--yes"]).await;
     pipeline.catch_up().await;
     let is_copied = "SELECT count(*) = 3001 FROM t WHERE note = 'corrected' OR fine ~ '^é+$'";
     assert!(bed.subscriber().await.holds(is_copied).await);
@@ -82,20 +80,18 @@ mod long {
             .text("export", "format", "json")
             .remove_section("subscriber");
         let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
-        pipeline.producer().expect_in_log(ERROR);
+        pipeline.spawn_producer().expect_in_log(ERROR);
         let mut exporter = Process::start(&pipeline.config, &["export"]);
         exporter.expect_in_log(ERROR);
-        assert_has(&pipeline.run(&WAIT).await.stops(4), &["public.t", ERROR]);
+        assert_has(&pipeline.fail(4, &WAIT).await, &["public.t", ERROR]);
 
         correct_values(&bed).await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         pipeline.start_producer();
-        until("the export continues", PATIENCE, async || {
-            (pipeline.run(&WAIT).await.code == 0).then_some(())
+        eventually("the export continues", async || {
+            pipeline.run(&WAIT).await.code == 0
         })
         .await;
-        exporter.terminate().await;
-        pipeline.terminate().await;
+        pipeline.terminate_with(exporter).await;
     }
 }

@@ -12,7 +12,7 @@ use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, moment, until};
 
-use super::{assert_synchronized, block_writes, initial, resync, until_table, until_true};
+use super::{assert_synchronized, block_writes, initial, resync, until_table};
 
 const BULK: &str = "CREATE TABLE bulk (n int, v text)";
 const FILL_BULK: &str = "INSERT INTO bulk SELECT i, repeat('x', 1000)
@@ -21,7 +21,7 @@ const FILL_BULK: &str = "INSERT INTO bulk SELECT i, repeat('x', 1000)
 #[tokio::test]
 async fn a_new_consumer_resumes_by_chunk_and_a_new_producer_starts_again() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(BULK).await;
     publisher.run(FILL_BULK).await;
     let mut config = initial(&bed);
@@ -48,14 +48,11 @@ async fn a_new_consumer_resumes_by_chunk_and_a_new_producer_starts_again() {
     frozen.expect_in_log("").pause();
     drop(blocker);
     pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .wait_for_log(event("table_copy_started"))
-        .await;
+    pipeline.consumer().await_event("table_copy_started").await;
     frozen.resume();
     assert_synchronized(&bed, &pipeline).await;
     let is_kept = format!("SELECT count(*) > 0 FROM bulk WHERE xmin::text = '{loaded_by}'");
-    assert!(subscriber.holds(&is_kept).await);
+    subscriber.assert_true(&is_kept).await;
 }
 
 /// Waits until a session of the observer's database waits for `blocker`.
@@ -65,7 +62,7 @@ async fn until_blocking(observer: &Session, blocker: &Session) {
         "SELECT count(*) > 0 FROM pg_stat_activity
          WHERE datname = current_database() AND {pid} = ANY (pg_blocking_pids(pid))"
     );
-    until_true(observer, &sql).await;
+    observer.await_true(&sql).await;
 }
 
 #[tokio::test]
@@ -80,7 +77,7 @@ async fn kills_are_also_harmless_with_lanes_in_two_processes() {
 
 async fn kills_under_load(partitions: u32, order: &str) {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(&format!("{}; {BULK}", bank::SCHEMA)).await;
     bank::open(&publisher).await;
     publisher.run(FILL_BULK).await;
@@ -93,7 +90,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
     }
     let mut pipeline = bed.pipeline_with(&config).await;
     let mut second = Process::start(&pipeline.config, &["consume"]);
-    second.expect_in_log(event("retry_started"));
+    second.expect_event("retry_started");
     let enough = AtomicBool::new(false);
     let load = async {
         while !enough.load(Ordering::Relaxed) {
@@ -110,7 +107,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
                 resync(&pipeline, "--all").await;
             }
             for stage in ["rows > 0", "state = 'catching_up'"] {
-                pipeline.consumer().expect_in_log(event("retry_started"));
+                pipeline.consumer().expect_event("retry_started");
                 until_table(
                     &subscriber,
                     "bulk",
@@ -121,12 +118,12 @@ async fn kills_under_load(partitions: u32, order: &str) {
                 pipeline.restart_consumer().await;
                 // The older consumer is killed next.
                 std::mem::swap(pipeline.consumer(), &mut second);
-                second.expect_in_log(event("retry_started"));
+                second.expect_event("retry_started");
             }
             pipeline.catch_up().await;
-            assert!(subscriber.holds(bank::INVARIANT).await);
+            subscriber.assert_true(bank::INVARIANT).await;
             let is_exact = "SELECT count(v) = 8000 FROM bulk";
-            assert!(subscriber.holds(is_exact).await);
+            subscriber.assert_true(is_exact).await;
         }
         enough.store(true, Ordering::Relaxed);
     };
@@ -137,7 +134,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
 #[tokio::test]
 async fn a_transaction_prepared_before_the_snapshot_is_parked_at_its_commit() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both("CREATE TABLE t (n int)").await;
     let pipeline = bed
         .pipeline_with(bed.config().set("publisher", "two_phase", true))
@@ -165,7 +162,9 @@ async fn a_transaction_prepared_before_the_snapshot_is_parked_at_its_commit() {
     publisher
         .run(&format!("ROLLBACK PREPARED {}", gid(4)))
         .await;
-    until_true(&subscriber, "SELECT count(*) = 3 FROM walbraid.parked").await;
+    subscriber
+        .await_true("SELECT count(*) = 3 FROM walbraid.parked")
+        .await;
     drop(blocker);
     until_table(&subscriber, "t", "state = 'ready'").await;
     publisher.run(&format!("COMMIT PREPARED {}", gid(5))).await;
@@ -175,7 +174,7 @@ async fn a_transaction_prepared_before_the_snapshot_is_parked_at_its_commit() {
 #[tokio::test]
 async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(
         "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1);
          CREATE TABLE b (id int PRIMARY KEY REFERENCES a, v text); INSERT INTO b VALUES (1);
@@ -189,7 +188,9 @@ async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
     publisher
         .run("TRUNCATE a CASCADE; INSERT INTO a VALUES (2); INSERT INTO b VALUES (2)")
         .await;
-    until_true(&subscriber, "SELECT array_agg(id) = '{2}' FROM a").await;
+    subscriber
+        .await_true("SELECT array_agg(id) = '{2}' FROM a")
+        .await;
     drop(blocker);
     assert_synchronized(&bed, &pipeline).await;
 
@@ -212,7 +213,7 @@ async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
 #[tokio::test]
 async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both("CREATE TABLE late (n int); CREATE TABLE gone (n int); CREATE TABLE skipped (n int)")
         .await;
     subscriber.run("CREATE TABLE price (n numeric(5, 1))").await;
@@ -227,8 +228,7 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
     config.set("consumer", "exclude_tables", r#"["public.skipped"]"#);
     let mut pipeline = bed.set_up(&config).await;
     publisher.run("DROP TABLE gone").await;
-    pipeline.start_producer();
-    pipeline.producer().expect_in_log("gone");
+    pipeline.spawn_producer().expect_in_log("gone");
     let address = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -237,10 +237,7 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
         config.text("metrics", "listen", &address.to_string()),
         "metrics",
     );
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.spawn_consumer().expect_event("table_out_of_sync");
     pipeline.catch_up().await;
     publisher
         .run("ALTER PUBLICATION everything ADD TABLE late, skipped")
@@ -251,10 +248,9 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
     assert_eq!(subscriber.value("SELECT count(*) FROM skipped").await, "0");
     let marks = "SELECT string_agg(table_name || ' ' || cause, ', ' ORDER BY table_name)
                  FROM walbraid.out_of_sync";
-    assert_eq!(
-        subscriber.value(marks).await,
-        "gone removed, price narrowed"
-    );
+    subscriber
+        .assert_value(marks, "gone removed, price narrowed")
+        .await;
     assert_eq!(pipeline.consumer().count_in_log(event("table_ready")), 2);
     until("the metrics show the copy", PATIENCE, async || {
         let (mut socket, mut text) = (TcpStream::connect(address).ok()?, String::new());
@@ -277,7 +273,7 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
 #[tokio::test]
 async fn a_two_way_table_is_copied_only_on_request_and_under_an_origin() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both("CREATE TABLE t (n int); CREATE TABLE late (n int)")
         .await;
     publisher
@@ -301,21 +297,21 @@ async fn a_two_way_table_is_copied_only_on_request_and_under_an_origin() {
         .await;
     pipeline
         .consumer()
-        .expect_in_log(event("table_out_of_sync"))
-        .wait_for_log(event("table_out_of_sync"))
+        .expect_event("table_out_of_sync")
+        .await_event("table_out_of_sync")
         .await;
     resync(&pipeline, "public.t").await;
     pipeline.catch_up().await;
     assert_eq!(subscriber.value("SELECT n FROM late").await, "2");
     resync(&pipeline, "public.late").await;
     assert_synchronized(&bed, &pipeline).await;
-    assert!(subscriber.holds("SELECT has_origin FROM late").await);
+    subscriber.assert_true("SELECT has_origin FROM late").await;
 }
 
 #[tokio::test]
 async fn a_failed_copy_is_retried_and_deferred_ddl_outlasts_server_timeouts() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both("CREATE TABLE good (v text); CREATE TABLE filled (v text)")
         .await;
     subscriber.run("CREATE TABLE bad (v int PRIMARY KEY)").await;
@@ -338,34 +334,26 @@ async fn a_failed_copy_is_retried_and_deferred_ddl_outlasts_server_timeouts() {
               'ALTER TABLE public.good ADD FOREIGN KEY (v) REFERENCES public.bad')"
         ))
         .await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_copy_failed"));
+    pipeline.start();
+    pipeline.consumer().expect_event("table_copy_failed");
     until_table(&subscriber, "good", "state = 'ready'").await;
     subscriber
         .run(&format!("ALTER DATABASE {name} RESET ALL"))
         .await;
-    assert!(
-        subscriber
-            .holds("SELECT to_regclass('by_v') IS NOT NULL")
-            .await
-    );
+    subscriber
+        .assert_true("SELECT to_regclass('by_v') IS NOT NULL")
+        .await;
     until_table(&subscriber, "bad", "error LIKE '%integer: (a value)%'").await;
     until_table(&subscriber, "filled", "error LIKE '%already has rows%'").await;
-    assert_eq!(
-        subscriber.value("DELETE FROM filled RETURNING v").await,
-        "local"
-    );
+    subscriber
+        .assert_value("DELETE FROM filled RETURNING v", "local")
+        .await;
     subscriber.run("ALTER TABLE bad ALTER v TYPE text").await;
-    until_true(
-        &subscriber,
-        "SELECT count(*) = 0 FROM walbraid.deferred_ddl",
-    )
-    .await;
+    subscriber
+        .await_true("SELECT count(*) = 0 FROM walbraid.deferred_ddl")
+        .await;
     let has_key = "SELECT convalidated FROM pg_constraint WHERE conname = 'good_v_fkey'";
-    assert!(subscriber.holds(has_key).await);
+    subscriber.assert_true(has_key).await;
     assert_synchronized(&bed, &pipeline).await;
     assert_eq!(pipeline.consumer().count_in_log("secret"), 0);
 }

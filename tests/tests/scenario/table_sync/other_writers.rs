@@ -2,14 +2,14 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
-    use walbraid_tests::log::event;
+    use walbraid_tests::text::AssertText;
 
-    use super::super::{block_writes, initial, resync, until_table, until_true};
+    use super::super::{block_writes, initial, resync, until_table};
 
     #[tokio::test]
     async fn an_automatic_copy_never_deletes_rows_of_other_writers() {
         let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let tables = ["copied", "busy", "ruled", "merged", "filled"];
         for table in tables {
             bed.both(&format!("CREATE TABLE {table} (n int)")).await;
@@ -23,11 +23,7 @@ mod long {
                  CREATE PUBLICATION everything FOR TABLE copied, ruled, merged",
             )
             .await;
-        other
-            .publisher()
-            .await
-            .run("CREATE TABLE merged (n int)")
-            .await;
+        other.run_on_publisher("CREATE TABLE merged (n int)").await;
         let mut config = initial(&bed);
         config.text("conflicts.tables.ruled", "insert_exists", "keep_local");
         let mut pipeline = bed.set_up(&config).await;
@@ -43,11 +39,8 @@ mod long {
                 .run(&format!("INSERT INTO {table} VALUES (100)"))
                 .await;
         }
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.start();
+        pipeline.consumer().expect_event("table_out_of_sync");
         pipeline.catch_up().await;
         publisher
             .run("ALTER PUBLICATION everything DROP TABLE copied, ruled, merged")
@@ -63,19 +56,13 @@ mod long {
                  INSERT INTO busy VALUES (1000)",
             )
             .await;
-        let warnings = pipeline
-            .run(&["wait", "--timeout", "100"])
-            .await
-            .expect(0)
-            .stderr;
-        for why in [
+        let warnings = pipeline.succeed(&["wait", "--timeout", "100"]).await.stderr;
+        warnings.assert_has(&[
             "conflict settings",
             "another stream",
             "had rows before",
             "walbraid resync",
-        ] {
-            assert!(warnings.contains(why), "{warnings}");
-        }
+        ]);
         let sums = tables
             .map(|table| format!("(SELECT sum(n) FROM {table})"))
             .join(", ");
@@ -89,7 +76,7 @@ mod long {
     #[tokio::test]
     async fn parked_changes_follow_the_conflict_rules() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t REPLICA IDENTITY FULL;
              INSERT INTO t SELECT generate_series(1, 4), 'old'",
@@ -111,16 +98,15 @@ mod long {
             )
             .await;
         let latch = block_writes(&bed, "latch").await;
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_out_of_sync"));
+        pipeline.start();
+        pipeline.consumer().expect_event("table_out_of_sync");
         until_table(&subscriber, "t", "state = 'catching_up'").await;
         publisher
             .run("UPDATE t SET v = 'remote'; INSERT INTO t VALUES (5, 'remote')")
             .await;
-        until_true(&subscriber, "SELECT EXISTS (TABLE walbraid.parked)").await;
+        subscriber
+            .await_true("SELECT EXISTS (TABLE walbraid.parked)")
+            .await;
         subscriber
             .run(
                 "UPDATE t SET v = 'local' WHERE id = 1; DELETE FROM t WHERE id = 2;
@@ -130,20 +116,18 @@ mod long {
         drop(latch);
         pipeline.catch_up().await;
         let rows = "SELECT string_agg(id || v, ' ' ORDER BY id) FROM t";
-        assert_eq!(
-            subscriber.value(rows).await,
-            "1local 3remote 4remote 5local"
-        );
+        subscriber
+            .assert_value(rows, "1local 3remote 4remote 5local")
+            .await;
         let conflicts = "SELECT string_agg(conflict_type, ' ' ORDER BY id) FROM walbraid.conflicts";
-        assert_eq!(
-            subscriber.value(conflicts).await,
-            "update_origin_differs update_deleted insert_exists"
-        );
-        assert_eq!(
-            subscriber
-                .value("SELECT cause FROM walbraid.out_of_sync")
-                .await,
-            "overwritten"
-        );
+        subscriber
+            .assert_value(
+                conflicts,
+                "update_origin_differs update_deleted insert_exists",
+            )
+            .await;
+        subscriber
+            .assert_value("SELECT cause FROM walbraid.out_of_sync", "overwritten")
+            .await;
     }
 }

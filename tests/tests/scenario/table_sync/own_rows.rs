@@ -13,14 +13,11 @@ use crate::ddl::{migrate, replicating};
 /// Copies the schema and the rows, under a publication with these options.
 async fn follow(bed: &Bed, config: &Config, options: &str, schema: &str) -> Pipeline {
     let publish = format!("ALTER PUBLICATION {PUBLICATION} SET ({options}); {schema}");
-    bed.publisher().await.run(&publish).await;
+    bed.run_on_publisher(&publish).await;
     let mut pipeline = bed.not_set_up(config);
-    pipeline.run(&["setup", "--create-schema"]).await.expect(0);
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.succeed(&["setup", "--create-schema"]).await;
+    pipeline.start();
+    pipeline.consumer().expect_event("table_out_of_sync");
     pipeline.catch_up().await;
     pipeline
 }
@@ -59,8 +56,8 @@ async fn an_automatic_copy_keeps_a_local_row_and_removes_the_publishers() {
     let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
     // The counts stay equal.
     let local = "UPDATE keyed SET id = 9 WHERE id = 4; INSERT INTO keyless VALUES (9, 9)";
-    bed.subscriber().await.run(local).await;
-    pipeline.producer.take().unwrap().terminate().await;
+    bed.run_on_subscriber(local).await;
+    pipeline.terminate_producer().await;
     let script = "ALTER TABLE @ ADD token float8 DEFAULT random(); DELETE FROM @ WHERE id = 1
         UPDATE @ SET id = 5 WHERE id = 2
         ALTER TABLE @ ADD later int";
@@ -71,12 +68,12 @@ async fn an_automatic_copy_keeps_a_local_row_and_removes_the_publishers() {
         assert_eq!(list_values(&bed, "id", table).await, "3 4 5 9", "{table}");
     }
     assert_eq!(list_marked(&bed).await, "");
-    pipeline.run(&["verify", "--ignore-extra"]).await.expect(0);
+    pipeline.succeed(&["verify", "--ignore-extra"]).await;
     pipeline.terminate().await;
 }
 
 mod long {
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use super::*;
     use crate::ddl::assert_same;
@@ -86,7 +83,7 @@ mod long {
     async fn an_archive_gets_the_rows_that_are_purged_during_a_copy() {
         let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         let script = "DELETE FROM @ WHERE id = 1
             ALTER TABLE @ ADD token float8 DEFAULT random(); INSERT INTO @ VALUES (5, 5)
             UPDATE @ SET n = 10 * n WHERE id IN (2, 5)
@@ -121,9 +118,7 @@ mod long {
     async fn changes_stay_parked_while_a_new_key_would_select_archived_rows() {
         let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
-        pipeline
-            .consumer()
-            .expect_in_log(event("table_copy_failed"));
+        pipeline.consumer().expect_event("table_copy_failed");
         migrate_both(&bed, "DELETE FROM @ WHERE id < 3").await;
         let script = "ALTER TABLE keyed ALTER id TYPE int USING id - 2
             ALTER TABLE keyless ADD number serial PRIMARY KEY, REPLICA IDENTITY DEFAULT
@@ -134,9 +129,9 @@ mod long {
         assert_eq!(list_values(&bed, "n", "keyed").await, "1 2 3 4");
         assert_eq!(list_marked(&bed).await, "keyed");
         let remedy = "UPDATE keyed SET id = id - 2";
-        bed.subscriber().await.run(remedy).await;
-        until("the copies are loaded", PATIENCE, async || {
-            list_marked(&bed).await.is_empty().then_some(())
+        bed.run_on_subscriber(remedy).await;
+        eventually("the copies are loaded", async || {
+            list_marked(&bed).await.is_empty()
         })
         .await;
         pipeline.catch_up().await;
@@ -165,7 +160,7 @@ mod long {
     async fn an_archive_keeps_a_table_that_no_inventory_has_listed() {
         let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         let script = "CREATE TABLE brief (id int PRIMARY KEY); INSERT INTO brief VALUES (1)
             DROP TABLE brief";
         migrate(&bed.publisher().await, script).await;
@@ -193,13 +188,9 @@ mod long {
         for change in ["uuid USING gen_random_uuid()", "varchar(1)"] {
             let bed = Bed::new().await.bare();
             let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
-            bed.subscriber()
-                .await
-                .run("INSERT INTO keyed VALUES (9, 99)")
+            bed.run_on_subscriber("INSERT INTO keyed VALUES (9, 99)")
                 .await;
-            bed.publisher()
-                .await
-                .run(&format!("ALTER TABLE keyed ALTER n TYPE {change}"))
+            bed.run_on_publisher(&format!("ALTER TABLE keyed ALTER n TYPE {change}"))
                 .await;
             assert_has(&pipeline.consumer().stops(26).await, &["walbraid resync"]);
             assert_eq!(list_values(&bed, "n", "keyed").await, "1 2 3 4 99");
@@ -226,21 +217,19 @@ mod long {
                 CREATE TABLE odd PARTITION OF high FOR VALUES IN (3, 5);
                 CREATE TABLE even PARTITION OF high FOR VALUES IN (4, 6);
                 INSERT INTO t SELECT generate_series(1, 6)";
-            bed.subscriber()
-                .await
-                .run("CREATE TABLE t (id int PRIMARY KEY)")
+            bed.run_on_subscriber("CREATE TABLE t (id int PRIMARY KEY)")
                 .await;
             let mut config = replicating(&bed);
             if mode == "off" {
                 config.remove_section("ddl");
             }
             let mut pipeline = follow(&bed, &config, VIA_ROOT, schema).await;
-            bed.publisher().await.run("DROP TABLE low").await;
+            bed.run_on_publisher("DROP TABLE low").await;
             pipeline.catch_up().await;
             assert_eq!(list_values(&bed, "id", "t").await, "3 4 5 6");
             assert_eq!(list_marked(&bed).await, "");
-            bed.subscriber().await.run("INSERT INTO t VALUES (7)").await;
-            bed.publisher().await.run("TRUNCATE odd").await;
+            bed.run_on_subscriber("INSERT INTO t VALUES (7)").await;
+            bed.run_on_publisher("TRUNCATE odd").await;
             pipeline.catch_up().await;
             assert_eq!(list_values(&bed, "id", "t").await, "4 6 7");
             assert_eq!(list_marked(&bed).await, "t");

@@ -1,13 +1,11 @@
 //! A copy that the subscriber refuses names a remedy, and the remedy works.
 
-use walbraid_tests::log::event;
-
 use super::*;
 
 #[tokio::test]
 async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(
         "CREATE TABLE known (id int PRIMARY KEY); CREATE TABLE made (id int PRIMARY KEY);
          CREATE FUNCTION is_new(int) RETURNS bool LANGUAGE sql
@@ -29,9 +27,7 @@ async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
         )
         .await;
     let mut pipeline = bed.pipeline_with(&initial(&bed)).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_copy_failed"));
+    pipeline.consumer().expect_event("table_copy_failed");
     for (table, error, remedy) in [
         (
             "old",

@@ -2,7 +2,6 @@
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
-use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 
 use crate::ddl::commands::assert_has;
@@ -20,7 +19,7 @@ async fn add_stream(bed: &Bed, other: &Bed) -> Pipeline {
 
 async fn publish(bed: &Bed, tables: &str) {
     let sql = format!("DROP PUBLICATION everything; CREATE PUBLICATION everything FOR {tables}");
-    bed.publisher().await.run(&sql).await;
+    bed.run_on_publisher(&sql).await;
 }
 
 async fn start(bed: &Bed, config: &Config) -> Pipeline {
@@ -36,7 +35,7 @@ async fn list_rows(session: &Session, table: &str) -> String {
 
 /// Runs `sql` on the publisher, and returns the error with which the consumer exits.
 async fn expect_stop(bed: &Bed, pipeline: &mut Pipeline, sql: &str, parts: &[&str]) -> String {
-    bed.publisher().await.run(sql).await;
+    bed.run_on_publisher(sql).await;
     let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
     assert_has(&message, parts);
     message
@@ -46,13 +45,13 @@ async fn expect_stop(bed: &Bed, pipeline: &mut Pipeline, sql: &str, parts: &[&st
 async fn skip(pipeline: &mut Pipeline, message: &str) {
     let (_, command) = message.rsplit_once("walbraid skip --lsn ").unwrap();
     let lsn = command.split_whitespace().next().unwrap();
-    pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
+    pipeline.succeed(&["skip", "--lsn", lsn]).await;
     restart(pipeline).await;
 }
 
 async fn restart(pipeline: &mut Pipeline) {
     pipeline.start_consumer();
-    (pipeline.consumer()).expect_in_log(event("table_out_of_sync"));
+    (pipeline.consumer()).expect_event("table_out_of_sync");
     pipeline.catch_up().await;
 }
 
@@ -63,15 +62,15 @@ async fn a_truncate_stops_at_a_table_that_another_stream_fills() {
     let create = "CREATE TABLE merged (id int PRIMARY KEY)";
     bed.both(&format!("{create}; CREATE TABLE own (id int)"))
         .await;
-    other.publisher().await.run(create).await;
+    other.run_on_publisher(create).await;
     let mut pipeline = start(&bed, &bed.config()).await;
     let rows = "INSERT INTO merged VALUES (1); INSERT INTO own VALUES (1)";
-    bed.publisher().await.run(rows).await;
+    bed.run_on_publisher(rows).await;
     pipeline.catch_up().await;
     // The consumer has mapped the table before the other stream exists.
     add_stream(&bed, &other).await;
     subscriber.run("INSERT INTO merged VALUES (100)").await;
-    bed.publisher().await.run("TRUNCATE own").await;
+    bed.run_on_publisher("TRUNCATE own").await;
     let parts = ["cannot truncate table public.merged", &other.name];
     let message = expect_stop(&bed, &mut pipeline, "TRUNCATE merged", &parts).await;
     assert_eq!(list_rows(&subscriber, "own").await, "");
@@ -92,7 +91,7 @@ async fn a_stream_that_skips_a_table_does_not_share_it() {
     let create = "CREATE TABLE t (id int PRIMARY KEY)";
     bed.both(&format!("{create}; INSERT INTO t VALUES (1)"))
         .await;
-    other.publisher().await.run(create).await;
+    other.run_on_publisher(create).await;
     let mut config = other.config();
     config.text("subscriber", "url", &bed.subscriber_url).set(
         "consumer",
@@ -103,11 +102,9 @@ async fn a_stream_that_skips_a_table_does_not_share_it() {
     let mut pipeline = start(&bed, &bed.config()).await;
     let is_recorded = "SELECT bool_or(convert_from(baseline, 'UTF8')::jsonb ? 'excluded')
                        FROM walbraid.inventories";
-    crate::table_sync::until_true(&bed.subscriber().await, is_recorded).await;
-    bed.publisher().await.run("TRUNCATE t").await;
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    bed.subscriber().await.await_true(is_recorded).await;
+    bed.run_on_publisher("TRUNCATE t").await;
+    pipeline.finish_equal(&bed).await;
     skipping.terminate().await;
 }
 
@@ -121,10 +118,10 @@ async fn a_resync_keeps_the_subscribers_own_values_in_a_table_without_a_key() {
     let number = "INSERT INTO t VALUES (3, 'c'); ALTER TABLE t ADD n serial PRIMARY KEY";
     subscriber.run(number).await;
     let missed = "INSERT INTO t VALUES (2, 'b')";
-    bed.publisher().await.run(missed).await;
+    bed.run_on_publisher(missed).await;
     publish(&bed, "TABLE t WITH (publish = 'insert')").await;
     let mut pipeline = start(&bed, &bed.config()).await;
-    pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
+    pipeline.succeed(&["resync", "t", "--yes"]).await;
     pipeline.catch_up().await;
     let rows = list_rows(&subscriber, "(SELECT key, v, least(n, 5) FROM t)").await;
     assert_eq!(rows, "(1,,1) (1,,2) (2,b,3) (2,b,5)");
@@ -133,8 +130,7 @@ async fn a_resync_keeps_the_subscribers_own_values_in_a_table_without_a_key() {
 
 #[tokio::test]
 async fn a_table_that_is_published_in_part_is_not_reversed() {
-    let bed = Bed::new().await.bare();
-    bed.both(
+    let bed = Bed::bare_with(
         "CREATE TABLE people (id int PRIMARY KEY, card text);
          CREATE TABLE whole (id int PRIMARY KEY); CREATE TABLE orders (tenant int PRIMARY KEY)",
     )
@@ -142,7 +138,7 @@ async fn a_table_that_is_published_in_part_is_not_reversed() {
     publish(&bed, "TABLE people (id), orders WHERE (tenant = 1), whole").await;
     let mut pipeline = start(&bed, &bed.config()).await;
     let cutover = ["cutover", "--quiet-period", "0", "--reverse"];
-    let report = pipeline.run(&cutover).await.expect(8).stdout;
+    let report = pipeline.exit_with(8, &cutover).await.stdout;
     let parts = [
         "public.orders (it has a row filter)",
         "public.people (a column list or an exclusion leaves columns out)",
@@ -150,7 +146,7 @@ async fn a_table_that_is_published_in_part_is_not_reversed() {
     ];
     assert_has(&report, &parts);
     assert!(!report.contains("public.whole"), "{report}");
-    pipeline.run(&cutover[..3]).await.expect(0);
+    pipeline.succeed(&cutover[..3]).await;
     pipeline.await_end().await;
 }
 
@@ -168,9 +164,9 @@ mod long {
             CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (50);
             CREATE TABLE high PARTITION OF t DEFAULT";
         bed.both(create).await;
-        other.publisher().await.run(create).await;
+        other.run_on_publisher(create).await;
         let via_root = "ALTER PUBLICATION everything SET (publish_via_partition_root)";
-        bed.publisher().await.run(via_root).await;
+        bed.run_on_publisher(via_root).await;
         let mut pipeline = start(&bed, &replicating(&bed)).await;
         add_stream(&bed, &other).await;
         let mut table = "s.t";
@@ -233,7 +229,7 @@ mod long {
         }
         let both_wait = "SELECT count(*) = 2 FROM pg_stat_activity WHERE wait_event_type = 'Lock'
                          AND datname = current_database() AND application_name LIKE '%ddl'";
-        crate::table_sync::until_true(&subscriber, both_wait).await;
+        subscriber.await_true(both_wait).await;
         blocker.run("COMMIT").await;
         for (_, pipeline) in &shards {
             pipeline.catch_up().await;
@@ -253,8 +249,7 @@ mod long {
         publisher
             .run("CREATE TABLE w (a int NOT NULL, b int PRIMARY KEY)")
             .await;
-        first.catch_up().await;
-        first.terminate().await;
+        first.finish().await;
         let unequal = "CREATE TABLE w (a int PRIMARY KEY, b int NOT NULL)";
         let parts = ["another stream fills it", "w_pkey"];
         expect_stop(&other, &mut shards[0].1, unequal, &parts).await;
@@ -263,15 +258,15 @@ mod long {
     #[tokio::test]
     async fn commands_keep_the_rows_tables_and_columns_of_another_stream() {
         let (bed, other) = (Bed::new().await.bare(), Bed::new().await.bare());
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE merged (id int PRIMARY KEY); CREATE TABLE own (id int PRIMARY KEY)")
             .await;
         let theirs = "CREATE TABLE theirs AS SELECT 1 AS id";
         let merged = "CREATE TABLE merged (id int PRIMARY KEY, note text)";
-        (other.publisher().await.run(&format!("{theirs}; {merged}"))).await;
+        (other.run_on_publisher(&format!("{theirs}; {merged}"))).await;
         (subscriber.run(&format!("{theirs}; ALTER TABLE merged ADD note text"))).await;
         let mut pipeline = start(&bed, &bed.config()).await;
-        (pipeline.consumer()).expect_in_log(event("table_out_of_sync"));
+        (pipeline.consumer()).expect_event("table_out_of_sync");
         add_stream(&bed, &other).await;
         publisher.run("INSERT INTO merged VALUES (1), (2)").await;
         pipeline.catch_up().await;
@@ -285,21 +280,19 @@ mod long {
         let refused = pipeline.run(&repair[..3]).await;
         assert_has(&refused.stdout, &["cannot repair table public.merged"]);
         assert_eq!(list_rows(&subscriber, "own").await, "");
-        let all = pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        let all = pipeline.succeed(&["resync", "--all", "--yes"]).await;
         assert_has(&all.stdout, &["marked table public.merged"]);
         pipeline.catch_up().await;
         let marks = "(SELECT table_name, cause FROM walbraid.out_of_sync)";
         let both = "(merged,different) (merged,withheld)";
         assert_eq!(list_rows(&subscriber, marks).await, both);
-        pipeline.run(&repair).await.expect(0);
+        pipeline.succeed(&repair).await;
         assert_eq!(list_rows(&subscriber, marks).await, "(merged,withheld)");
         let apply = ["schema", "apply", "--allow-drop", "--yes"];
-        pipeline.run(&apply).await.expect(0);
-        assert!(
-            subscriber
-                .holds("SELECT to_regclass('stray') IS NULL")
-                .await
-        );
+        pipeline.succeed(&apply).await;
+        subscriber
+            .assert_true("SELECT to_regclass('stray') IS NULL")
+            .await;
         assert_eq!(list_rows(&subscriber, "theirs").await, "(1)");
         let rows = list_rows(&subscriber, "merged").await;
         assert_eq!(rows, "(1,) (2,) (100,theirs)");
@@ -309,7 +302,7 @@ mod long {
     #[tokio::test]
     async fn a_migration_keeps_the_values_of_a_column_that_only_the_subscriber_has() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         for table in ["noted", "blank"] {
             (bed.both(&format!(
                 "CREATE TABLE {table} (id int PRIMARY KEY, v text)"
@@ -319,7 +312,7 @@ mod long {
             (subscriber.run(&format!("ALTER TABLE {table} ADD note text DEFAULT 'none'"))).await;
         }
         let mut pipeline = start(&bed, &replicating(&bed)).await;
-        (pipeline.consumer()).expect_in_log(event("table_out_of_sync"));
+        (pipeline.consumer()).expect_event("table_out_of_sync");
         subscriber.run("UPDATE noted SET note = 'mine'").await;
         let rewrite = "ALTER TABLE noted ALTER v TYPE text USING upper(v);
                        ALTER TABLE blank ALTER v TYPE text USING upper(v)";
@@ -331,7 +324,7 @@ mod long {
         assert_eq!(list_rows(&subscriber, "noted").await, rows);
         let status = pipeline.run(&["status"]).await.stdout;
         assert_has(&status, &["public.noted", "values of column \"note\""]);
-        pipeline.run(&["resync", "noted", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "noted", "--yes"]).await;
         pipeline.catch_up().await;
         let rows = "(1,ABC,mine) (2,NEW,none)";
         assert_eq!(list_rows(&subscriber, "noted").await, rows);
@@ -353,12 +346,12 @@ mod long {
     #[tokio::test]
     async fn a_filtered_stream_leaves_the_other_tenants_alone() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both("CREATE TABLE orders (tenant int PRIMARY KEY, v text)")
             .await;
         publish(&bed, "TABLE orders WHERE (tenant = 1)").await;
         let mut pipeline = start(&bed, &replicating(&bed)).await;
-        (pipeline.consumer()).expect_in_log(event("table_out_of_sync"));
+        (pipeline.consumer()).expect_event("table_out_of_sync");
         let insert = "INSERT INTO orders VALUES (1)";
         for sql in [insert, "TRUNCATE orders", insert] {
             publisher.run(sql).await;
@@ -372,7 +365,7 @@ mod long {
         assert_has(&refused.stdout, &[why]);
         let widen = "ALTER PUBLICATION everything SET TABLE orders WHERE (tenant IN (1, 3))";
         publisher.run(widen).await;
-        let waited = pipeline.run(&["wait", "--timeout", "100"]).await.expect(0);
+        let waited = pipeline.succeed(&["wait", "--timeout", "100"]).await;
         assert_has(&waited.stderr, &[why]);
         let message = expect_stop(&bed, &mut pipeline, "TRUNCATE orders", &[why]).await;
         skip(&mut pipeline, &message).await;
@@ -383,7 +376,7 @@ mod long {
     #[tokio::test]
     async fn a_drop_stops_at_a_local_table_or_partition() {
         let bed = Bed::new().await.bare();
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id);
              CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (50);
@@ -393,7 +386,7 @@ mod long {
         .await;
         publish(&bed, "TABLES IN SCHEMA public").await;
         let mut pipeline = start(&bed, &replicating(&bed)).await;
-        (pipeline.consumer()).expect_in_log(event("table_out_of_sync"));
+        (pipeline.consumer()).expect_event("table_out_of_sync");
         publisher.run("INSERT INTO t VALUES (1)").await;
         publisher.run("ALTER TABLE t DROP a").await;
         pipeline.catch_up().await;
@@ -422,7 +415,7 @@ mod long {
         let subscriber = bed.subscriber().await;
         bed.both("CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1)")
             .await;
-        (other.publisher().await.run("CREATE TABLE child (id int)")).await;
+        (other.run_on_publisher("CREATE TABLE child (id int)")).await;
         let child = "CREATE TABLE child (id int REFERENCES parent); INSERT INTO child VALUES (1)";
         subscriber.run(child).await;
         let subscribe = format!(

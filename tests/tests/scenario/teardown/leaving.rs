@@ -37,7 +37,7 @@ impl<'a> InitializedStream<'a> {
         let arguments = Vec::from_iter(line.split(' ').chain(options.iter().copied()));
         run(&file, &arguments).await.expect(0);
         let drop = format!("DROP PUBLICATION IF EXISTS {PUBLICATION}");
-        bed.publisher().await.run(&drop).await;
+        bed.run_on_publisher(&drop).await;
         Self {
             bed,
             programs,
@@ -176,7 +176,7 @@ async fn the_undo_keeps_what_the_role_had_before_and_what_another_stream_needs()
     let first = InitializedStream::new(&bed, &programs, "first", &OPTIONS).await;
     let options = ["--schema=public", "--schema=extra", OPTIONS[2]];
     let second = InitializedStream::new(&bed, &programs, "second", &options).await;
-    bed.publisher().await.run("CREATE SCHEMA extra").await;
+    bed.run_on_publisher("CREATE SCHEMA extra").await;
     let before = dump_servers(&bed, &programs).await;
     let servers = ["publisher", "subscriber"];
     for (stream, server) in [&first, &second]
@@ -198,12 +198,12 @@ async fn the_undo_keeps_what_the_role_had_before_and_what_another_stream_needs()
         "DELETE FROM labels; SELECT has_table_privilege('{role}', 'items', 'SELECT')
          AND rolreplication FROM pg_roles WHERE rolname = '{role}'"
     );
-    assert!(publisher.holds(&still_works).await);
+    publisher.assert_true(&still_works).await;
     for server in [servers, servers].concat() {
         second.run_script(server, &["--undo"]).await.expect(0);
     }
     let reads = format!("SELECT has_table_privilege('{role}', $n${later}$n$, 'SELECT')");
-    assert!(publisher.holds(&reads).await);
+    publisher.assert_true(&reads).await;
     bed.both(&format!(
         "ALTER TABLE labels RENAME TO tags; DROP TABLE {later}"
     ))
@@ -227,11 +227,9 @@ async fn the_capture_stays_for_a_stream_without_a_slot_but_not_for_another_tool(
     first.run_script("publisher", &["--undo"]).await.expect(0);
     assert_eq!(publisher.value(triggers).await, "4");
     second.run_script("publisher", &["--undo"]).await.expect(0);
-    assert!(
-        publisher
-            .holds("SELECT to_regnamespace('walbraid_ddl') IS NULL")
-            .await
-    );
+    publisher
+        .assert_true("SELECT to_regnamespace('walbraid_ddl') IS NULL")
+        .await;
 }
 
 #[tokio::test]
@@ -286,7 +284,7 @@ async fn the_undo_does_not_lock_out_an_application_whose_role_walbraid_has_used(
         .await;
     stream.run_script("subscriber", &["--undo"]).await.expect(0);
     let can_login = format!("SELECT rolcanlogin FROM pg_roles WHERE rolname = '{role}'");
-    assert!(subscriber.holds(&can_login).await);
+    subscriber.assert_true(&can_login).await;
 }
 
 mod long {

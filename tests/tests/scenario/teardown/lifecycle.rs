@@ -7,14 +7,12 @@ use crate::ddl::commands::assert_has;
 
 #[tokio::test]
 async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE o (tenant int, id int, PRIMARY KEY (tenant, id))")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE o (tenant int, id int, PRIMARY KEY (tenant, id))").await;
     let publish = format!(
         "DROP PUBLICATION {PUBLICATION};
          CREATE PUBLICATION {PUBLICATION} FOR TABLE o WHERE (tenant = 1)"
     );
-    bed.publisher().await.run(&publish).await;
+    bed.run_on_publisher(&publish).await;
     let mut config = bed.config();
     for step in ["pause", "switch", "resume"] {
         config.text("cutover", &format!("{step}_command"), "true");
@@ -23,7 +21,7 @@ async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
     let pipeline = bed.set_up(&config).await;
     let mut process = Process::start(&pipeline.config, &["run"]);
     pipeline.catch_up().await;
-    let switched = pipeline.run(&["cutover", "--switch"]).await.expect(0);
+    let switched = pipeline.succeed(&["cutover", "--switch"]).await;
     assert!(!switched.stdout.contains("subscriber --undo"));
     assert_eq!(process.expect_in_log("").end().await, 0);
     let subscriber = bed.subscriber().await;
@@ -39,34 +37,31 @@ async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
         (&["schema", "apply"], 2),
         (&["resync", "--all", "--yes"], 37),
     ] {
-        let outcome = pipeline.run(command).await.expect(code);
+        let outcome = pipeline.exit_with(code, command).await;
         assert_has(
             &(outcome.stdout + &outcome.stderr),
             &["has been switched", "ended at 20"],
         );
     }
     for command in ["run", "produce", "consume"] {
-        pipeline.run(&[command]).await.expect(0);
+        pipeline.succeed(&[command]).await;
     }
-    let repeated = pipeline.run(&["cutover", "--switch"]).await.expect(0);
+    let repeated = pipeline.succeed(&["cutover", "--switch"]).await;
     assert_has(&repeated.stdout, &["The switch is complete."]);
 
-    pipeline.run(&["teardown"]).await.expect(0);
-    assert!(
-        subscriber
-            .holds("SELECT to_regnamespace('walbraid') IS NULL")
-            .await
-    );
+    pipeline.succeed(&["teardown"]).await;
+    subscriber
+        .assert_true("SELECT to_regnamespace('walbraid') IS NULL")
+        .await;
     let setup = ["setup", "--set=snapshot.mode=initial"];
-    let refusal = pipeline.run(&setup).await.stops(2);
+    let refusal = pipeline.fail(2, &setup).await;
     assert!(!refusal.contains("resync --all"), "{refusal}");
     assert_eq!(subscriber.value("SELECT id FROM o").await, "7");
 }
 
 #[tokio::test]
 async fn a_copy_spares_the_stopped_stream_until_it_is_declared_the_original() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let pipeline = bed.set_up(&bed.config()).await;
     let copy = bed.with_copied_subscriber().await;
     let url = format!("--set=subscriber.url={}", copy.subscriber_url);
@@ -78,29 +73,28 @@ async fn a_copy_spares_the_stopped_stream_until_it_is_declared_the_original() {
         &["resync", "--all"],
     ] {
         let arguments = [command, &["--yes", &url]].concat();
-        refusal = pipeline.run(&arguments).await.stops(19);
+        refusal = pipeline.fail(19, &arguments).await;
         assert_has(&refusal, &["copy of another subscriber"]);
     }
     assert!(bed.topic.exists().await);
     for command in ["status", "check"] {
-        let report = pipeline.run(&[command, &url]).await.expect(0).stdout;
+        let report = pipeline.succeed(&[command, &url]).await.stdout;
         assert_has(&report, &["Start no consumer on a copy"]);
     }
 
     let remedy = &refusal[refusal.find("UPDATE").unwrap()..=refusal.rfind(';').unwrap()];
-    copy.subscriber().await.run(remedy).await;
-    pipeline.run(&["teardown", "--yes", &url]).await.expect(0);
+    copy.run_on_subscriber(remedy).await;
+    pipeline.succeed(&["teardown", "--yes", &url]).await;
     assert!(!bed.topic.exists().await);
 }
 
 #[tokio::test]
 async fn a_promoted_stream_that_lost_its_slot_is_not_advised_to_resync() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let pipeline = bed.set_up(&bed.config()).await;
-    pipeline.run(&["promote", "--force"]).await.expect(0);
+    pipeline.succeed(&["promote", "--force"]).await;
     let drop = format!("SELECT pg_drop_replication_slot('{}')", bed.name);
-    bed.publisher().await.run(&drop).await;
+    bed.run_on_publisher(&drop).await;
     for command in ["produce", "status", "check", "setup"] {
         let outcome = pipeline.run(&[command]).await;
         let output = outcome.stdout + &outcome.stderr;

@@ -1,7 +1,7 @@
 //! A pg_cron job whose run waits for a lock, as it would for a long query, before it writes.
 
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::PATIENCE;
 
 use super::reader::TutorialReader;
 
@@ -28,10 +28,9 @@ impl BlockedJob {
 
     /// pg_cron starts its jobs at each full minute.
     pub(super) async fn await_run(&self) {
-        until("the job runs", 2 * PATIENCE, async || {
-            self.holder.holds(IS_BLOCKED).await.then_some(())
-        })
-        .await;
+        self.holder
+            .await_true_within(IS_BLOCKED, 2 * PATIENCE)
+            .await;
     }
 
     /// Checks that the run is gone although it never got the lock.

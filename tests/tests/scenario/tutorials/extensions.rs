@@ -5,7 +5,7 @@
 
 use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, eventually, until};
 
 use super::reader::TutorialReader;
 use crate::ddl::commands::as_role;
@@ -93,7 +93,7 @@ async fn maintain_partitions(url: &str) {
         "SELECT min(id) > {oldest} AND to_regclass('readings_p' || (max(id) + 35)) IS NOT NULL
          FROM readings"
     );
-    assert!(session.holds(&has_advanced).await);
+    session.assert_true(&has_advanced).await;
 }
 
 async fn repack_places(reader: &mut TutorialReader, url: &str) {
@@ -153,8 +153,8 @@ async fn assert_jobs_moved(jobs: &JobRows, source: &str, target: &str) {
     // A scheduler that is terminated like a client may stay down until its server restarts.
     let schedulers =
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pg_cron scheduler'";
-    until("the scheduler runs", PATIENCE, async || {
-        (read_value(target, schedulers).await == "1").then_some(())
+    eventually("the scheduler runs", async || {
+        read_value(target, schedulers).await == "1"
     })
     .await;
 }
@@ -381,11 +381,9 @@ mod long {
             publisher.run(&rename(name)).await;
             let refusal = reader.type_command(script).await.expect(3).stderr;
             assert_has(&refusal, &[noun, "public.visits", "--publication"]);
-            assert!(
-                publisher
-                    .holds("SELECT to_regrole('walbraid') IS NULL")
-                    .await
-            );
+            publisher
+                .assert_true("SELECT to_regrole('walbraid') IS NULL")
+                .await;
         }
         publisher.run(&rename("tcn")).await;
         reader.follow_until("walbraid.subscriber.sql").await;

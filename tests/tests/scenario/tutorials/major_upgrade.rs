@@ -3,7 +3,6 @@
 mod long {
     use walbraid_tests::clients::Client;
     use walbraid_tests::cluster::StandbyOptions;
-    use walbraid_tests::log::event;
 
     use crate::ddl::commands::assert_has;
     use crate::tutorials::bystanders::Bystanders;
@@ -30,7 +29,7 @@ mod long {
     FROM pg_class c WHERE relnamespace = 'public'::regnamespace ORDER BY 1";
 
     async fn assert_equal(reader: &TutorialReader) {
-        let (old, new) = (reader.bed.publisher().await, reader.bed.subscriber().await);
+        let (old, new) = reader.bed.sessions().await;
         for query in [CONTENT, ARCHIVE_WRITERS] {
             assert_eq!(old.rows(query).await, new.rows(query).await);
         }
@@ -68,7 +67,7 @@ mod long {
         let is_plain = "SELECT NOT bool_or(rolsuper) FROM pg_roles
                         WHERE rolname IN ('app', 'walbraid')";
         for server in [reader.bed.publisher().await, reader.bed.subscriber().await] {
-            assert!(server.holds(is_plain).await);
+            server.assert_true(is_plain).await;
         }
         reader.follow_until("cutover --check").await;
         bystanders.pause().await;
@@ -108,7 +107,7 @@ mod long {
 
         reader.follow_until("walbraid wait").await;
         let process = reader.background.as_ref().unwrap();
-        process.wait_for_log(event("subscriber_upgraded")).await;
+        process.await_event("subscriber_upgraded").await;
         switch_and_return(reader, bystanders).await;
     }
 

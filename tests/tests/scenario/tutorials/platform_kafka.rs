@@ -10,7 +10,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::topic::Topic;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::eventually;
 
     use crate::ddl::commands::assert_has;
     use crate::export::reader::{FoldingReader, assert_adds_up};
@@ -120,9 +120,9 @@ pause_limit = "50s"
         reader.background.take().unwrap().terminate().await;
         let publisher = reader.bed.publisher().await;
         let slots = "SELECT slot_name FROM pg_replication_slots";
-        until("the slot is dropped", PATIENCE, async || {
+        eventually("the slot is dropped", async || {
             publisher.run(DROP_IDLE_SLOTS).await;
-            publisher.rows(slots).await.is_empty().then_some(())
+            publisher.rows(slots).await.is_empty()
         })
         .await;
         let application = reader.open_application(&reader.bed.publisher_url).await;

@@ -8,7 +8,6 @@ use tempfile::TempDir;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::cluster::ClusterBed;
-use walbraid_tests::log::event;
 use walbraid_tests::managed::{MANAGED_VERSION, Provider};
 use walbraid_tests::process::{Outcome, Process};
 use walbraid_tests::session::Session;
@@ -119,7 +118,7 @@ impl TutorialReader {
     pub(super) async fn open_for_clone(page: &str, major: u32) -> Self {
         let programs = Client::find("pg_dump").await;
         let bed = TutorialBed::Cloned(Box::new(ClusterBed::for_clone(major).await));
-        bed.publisher().await.run(CREATE_ADMIN).await;
+        bed.run_on_publisher(CREATE_ADMIN).await;
         Self::install_application(page, bed, programs, Vec::new()).await
     }
 
@@ -138,11 +137,11 @@ impl TutorialReader {
         libraries: Vec<TempDir>,
     ) -> Self {
         let drop = format!("DROP PUBLICATION {PUBLICATION}");
-        bed.publisher().await.run(&drop).await;
+        bed.run_on_publisher(&drop).await;
         let admin = Session::open(&as_role(&bed.publisher_url, "admin")).await;
         admin.run("CREATE USER app PASSWORD 'secret'").await;
         let own = format!("ALTER DATABASE {} OWNER TO app", bed.name);
-        bed.publisher().await.run(&own).await;
+        bed.run_on_publisher(&own).await;
         let text = std::fs::read_to_string(root().join("docs/start").join(page)).unwrap();
         let blocks = text.split("```sh\n").skip(1);
         let blocks = blocks.map(|rest| rest.split_once("```").unwrap().0.replace("\\\n", ""));
@@ -226,7 +225,7 @@ impl TutorialReader {
             } else {
                 // The fence ends the consumer's sessions.
                 if let Some(process) = self.background.as_mut().filter(|_| is_cutover(command)) {
-                    process.expect_in_log(event("retry_started"));
+                    process.expect_event("retry_started");
                 }
                 let outcome = self.type_command(command).await.expect(0);
                 if command.contains(last) {

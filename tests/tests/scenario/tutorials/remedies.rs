@@ -116,7 +116,7 @@ mod long {
              REVOKE CONNECT, TEMPORARY ON DATABASE {} FROM PUBLIC",
             reader.bed.name
         );
-        reader.bed.publisher().await.run(&roles).await;
+        reader.bed.run_on_publisher(&roles).await;
         reader.adapt(
             "--owner app",
             "--owner app --role web --role readers --no-reverse",
@@ -137,7 +137,7 @@ mod long {
         let remedies = remedies
             .join(";")
             .replace("(its value in pg_db_role_setting)", "'hidden'");
-        reader.bed.subscriber().await.run(&remedies).await;
+        reader.bed.run_on_subscriber(&remedies).await;
         reader.type_command(check).await.expect(0);
         reader.background.take().unwrap().terminate().await;
     }
@@ -206,12 +206,7 @@ mod long {
         let application = walbraid_tests::session::Session::open(&url).await;
         application.run(&upgrade(1)).await;
         application.run(WORK).await;
-        reader
-            .bed
-            .subscriber()
-            .await
-            .run("DELETE FROM visits")
-            .await;
+        reader.bed.run_on_subscriber("DELETE FROM visits").await;
         let repair = "walbraid wait && walbraid verify --repair --yes";
         reader.background.as_mut().unwrap().expect_in_log("visits");
         reader.type_command(repair).await.expect(0);

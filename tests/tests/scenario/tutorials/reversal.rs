@@ -32,8 +32,7 @@ mod long {
 
     impl StoppedSwitch {
         async fn start() -> Self {
-            let bed = Bed::new().await;
-            bed.both(
+            let bed = Bed::with_tables(
                 "CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE log (id int);
                  ALTER TABLE log REPLICA IDENTITY FULL",
             )
@@ -56,14 +55,14 @@ mod long {
             let pipeline = bed.set_up(&config).await;
             let mut forward = Process::start(&file, &["run"]);
             forward.expect_in_log("");
-            pipeline.run(&["wait"]).await.expect(0);
+            pipeline.succeed(&["wait"]).await;
 
             let reverse_file = file.with_extension("reverse.toml");
             let last_writes = async {
                 let is_pausing = async || pausing.exists().then_some(());
                 until("the pause begins", PATIENCE, is_pausing).await;
                 let insert = "INSERT INTO t DEFAULT VALUES; INSERT INTO log VALUES (1), (2)";
-                bed.publisher().await.run(insert).await;
+                bed.run_on_publisher(insert).await;
                 std::fs::write(&paused, "").unwrap();
             };
             let (stopped, ()) = tokio::join!(pipeline.run(&SWITCH), last_writes);
@@ -71,7 +70,7 @@ mod long {
             std::fs::write(resumable, "").unwrap();
             let migration = "INSERT INTO log VALUES (3); ALTER TABLE t ADD note text;
                 INSERT INTO t (note) VALUES ('new')";
-            bed.subscriber().await.run(migration).await;
+            bed.run_on_subscriber(migration).await;
             Self {
                 slot: format!("{}_reverse", bed.name),
                 bed,
@@ -122,7 +121,7 @@ mod long {
              FROM pg_replication_slots a, pg_replication_slots b
              WHERE (a.slot_name, b.slot_name) = ('{slot}', '{early}')"
         );
-        assert!(new.holds(&is_advanced).await);
+        new.assert_true(&is_advanced).await;
         // A crash or a failover can set the slot back like this.
         for statement in [drop(slot), copy(&early, slot), drop(&early)] {
             new.run(&statement).await;
@@ -298,20 +297,18 @@ mod long {
 
     #[tokio::test]
     async fn a_stream_with_a_separate_producer_ends_and_sends_nothing_back() {
-        let bed = Bed::new().await;
-        bed.both("CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE log (id int)")
-            .await;
+        let bed =
+            Bed::with_tables("CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE log (id int)")
+                .await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         pipeline.producer().expect_in_log("");
         pipeline.catch_up().await;
         let cutover = ["cutover", "--quiet-period=0", "--reverse"];
-        let unkeyed = pipeline.run(&cutover).await.expect(8).stdout;
+        let unkeyed = pipeline.exit_with(8, &cutover).await.stdout;
         assert_has(&unkeyed, &["ALTER TABLE public.log REPLICA IDENTITY FULL"]);
-        bed.publisher()
-            .await
-            .run("ALTER TABLE log REPLICA IDENTITY FULL")
+        bed.run_on_publisher("ALTER TABLE log REPLICA IDENTITY FULL")
             .await;
-        let report = pipeline.run(&cutover).await.expect(0).stdout;
+        let report = pipeline.succeed(&cutover).await.stdout;
         assert_has(&report, &["removed   stream", "It is safe to switch"]);
         pipeline.await_end().await;
 
@@ -321,7 +318,7 @@ mod long {
         new.run("ALTER TABLE t ADD note text; INSERT INTO log VALUES (1)")
             .await;
         run(&file, &["wait"]).await.expect(0);
-        pipeline.run(&["consume"]).await.expect(0);
+        pipeline.succeed(&["consume"]).await;
         let resync = pipeline.run(&["resync", "--all", "--yes"]).await;
         assert_has(&resync.stops(37), &["the other way"]);
         for server in [&bed.publisher().await, &new] {
@@ -330,9 +327,9 @@ mod long {
         }
         let check = pipeline.run(&["check"]).await.stdout;
         assert_has(&check, &["has been reversed"]);
-        let restarted = pipeline.run(&["run"]).await.expect(0).stderr;
+        let restarted = pipeline.succeed(&["run"]).await.stderr;
         assert_has(&restarted, &["has been reversed"]);
-        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        pipeline.succeed(&["teardown", "--yes"]).await;
         run(&file, &["cutover", "--verify", "--quiet-period=0"])
             .await
             .expect(0);
@@ -342,9 +339,8 @@ mod long {
 
     #[tokio::test]
     async fn without_automatic_copies_a_schema_change_marks_its_table() {
-        let bed = Bed::new().await;
-        bed.both("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-            .await;
+        let bed =
+            Bed::with_tables("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;
         let mut config = replicating(&bed);
         let mut pipeline = bed
             .pipeline_with(config.text("snapshot", "mode", "never"))
@@ -353,21 +349,18 @@ mod long {
         publisher
             .run("ALTER TABLE t ADD note text; INSERT INTO t VALUES (2, 'new')")
             .await;
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.run(&["status", "--strict"]).await.expect(0);
+        pipeline.catch_up_equal(&bed).await;
+        pipeline.succeed(&["status", "--strict"]).await;
         pipeline.consumer().expect_in_log("");
         publisher
             .run("ALTER TABLE t ADD chance float8 DEFAULT random()")
             .await;
         pipeline.catch_up().await;
-        pipeline.run(&["status", "--check"]).await.expect(0);
-        let strict = pipeline.run(&["status", "--strict"]).await.stops(4);
+        pipeline.succeed(&["status", "--check"]).await;
+        let strict = pipeline.fail(4, &["status", "--strict"]).await;
         assert_has(&strict, &["not healthy", "1 table out of sync"]);
-        pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
-        pipeline.catch_up().await;
-        bed.assert_equal().await;
-        pipeline.terminate().await;
+        pipeline.succeed(&["resync", "t", "--yes"]).await;
+        pipeline.finish_equal(&bed).await;
     }
 
     #[tokio::test]
@@ -402,10 +395,8 @@ mod long {
         let wait = "walbraid --config walbraid.reverse.toml wait";
         reader.type_command(wait).await.expect(0);
         let old = reader.bed.publisher().await;
-        assert_eq!(
-            old.value("SELECT array_agg(id) FROM receipts").await,
-            "{11}"
-        );
+        old.assert_value("SELECT array_agg(id) FROM receipts", "{11}")
+            .await;
         reader.background.take().unwrap().terminate().await;
     }
 }

@@ -16,7 +16,7 @@ use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::topic::Topic;
 use walbraid_tests::trouble::SLOT_IN_USE;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{eventually, until};
 
 use self::page::{EventFormat, find_options, read_blocks};
 use self::programs::SinkProgram;
@@ -89,17 +89,15 @@ impl InvoiceExport {
         let before = topic.written(PARTITIONS).await;
         let large = "SELECT fill(6001, 7000); DELETE FROM invoices WHERE id BETWEEN 6020 AND 7000";
         self.application.run(large).await;
-        until("events are written", PATIENCE, async || {
-            (topic.written(PARTITIONS).await > before).then_some(())
+        eventually("events are written", async || {
+            topic.written(PARTITIONS).await > before
         })
         .await;
         self.reader.background.take().unwrap().kill().await;
         self.change_rows(2).await;
         self.reader.start("walbraid run");
         let process = self.reader.background.as_mut().unwrap();
-        process
-            .expect(&[SLOT_IN_USE])
-            .expect_in_log(event("retry_started"));
+        process.expect(&[SLOT_IN_USE]).expect_event("retry_started");
     }
 
     /// Some of the rows that only the table or only the sink has.

@@ -135,6 +135,6 @@ mod long {
             SELECT shobj_description(oid, 'pg_database') = 'ours'
                 AND to_regnamespace('walbraid_gate') IS NULL AND to_regrole('walbraid') IS NULL
             FROM pg_database WHERE datname = current_database()";
-        assert!(superuser.holds(is_as_before).await);
+        superuser.assert_true(is_as_before).await;
     }
 }

@@ -1,7 +1,7 @@
 //! Columns whose types differ, users' casts, refused repairs, and the marks that `verify` clears.
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
+use walbraid_tests::text::AssertText;
 
 use super::verify;
 
@@ -62,7 +62,7 @@ CREATE CAST (numeric AS text) WITH FUNCTION text_of;";
 #[tokio::test]
 async fn values_are_compared_and_repaired_without_casts_and_a_loss_is_a_difference() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(CASTS).await;
     for (number, (from, to, whole, _)) in TYPES.iter().enumerate() {
         let create = |of| format!("CREATE TABLE t{number} (id int PRIMARY KEY, v {of});");
@@ -74,9 +74,7 @@ async fn values_are_compared_and_repaired_without_casts_and_a_loss_is_a_differen
             .await;
     }
     let mut pipeline = bed.pipeline().await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
     for (number, (.., lost)) in TYPES.iter().enumerate() {
         assert_eq!(report[format!("t{number}")]["repaired"], 1, "t{number}");
@@ -94,24 +92,20 @@ async fn values_are_compared_and_repaired_without_casts_and_a_loss_is_a_differen
 
     // Only a table that is found equal, extra rows included, loses its mark.
     publisher.run("DELETE FROM t0 WHERE id = 3").await;
-    pipeline.catch_up().await;
-    pipeline.terminate().await;
+    pipeline.finish().await;
     let marked = "SELECT string_agg(table_name, ' ' ORDER BY table_name) FROM walbraid.out_of_sync
                   WHERE table_name IN ('t0', 't1')";
     verify(&pipeline, &["--table", "t0", "--ignore-extra"], 0).await;
     assert_eq!(subscriber.value(marked).await, "t0 t1");
-    let printed = pipeline.run(&["verify"]).await.expect(7).stdout;
-    assert!(
-        printed.contains("\"v\" of table public.t1 is narrower"),
-        "{printed}"
-    );
+    let printed = pipeline.exit_with(7, &["verify"]).await.stdout;
+    printed.assert_has(&["\"v\" of table public.t1 is narrower"]);
     assert_eq!(subscriber.value(marked).await, "t1");
 }
 
 #[tokio::test]
 async fn a_repair_follows_the_rules_of_streaming_or_refuses() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     bed.both(
         "CREATE TABLE numbered (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, v text);
          CREATE TABLE bare (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY);
@@ -156,5 +150,5 @@ async fn a_repair_follows_the_rules_of_streaming_or_refuses() {
         assert_eq!(report[table]["status"], "equal", "{report:#}");
     }
     let is_kept = "SELECT bool_and(own = 7) AND NOT EXISTS (TABLE made) FROM numbered";
-    assert!(subscriber.holds(is_kept).await);
+    subscriber.assert_true(is_kept).await;
 }

@@ -12,11 +12,11 @@ use walbraid_tests::log::event;
 use walbraid_tests::process::await_route;
 use walbraid_tests::scrub_reads::{KEY_SHAPES, READS_MAX, measure_reads};
 use walbraid_tests::session::Session;
+use walbraid_tests::text::AssertText;
 use walbraid_tests::wait::{PATIENCE, moment, until};
 
 async fn read_scrub(pipeline: &Pipeline) -> Value {
-    let status = pipeline.run(&["status", "--json"]).await.expect(0);
-    serde_json::from_str::<Value>(&status.stdout).unwrap()["scrub"].take()
+    pipeline.succeed(&["status", "--json"]).await.json()["scrub"].take()
 }
 
 async fn list_marks(subscriber: &Session) -> String {
@@ -27,10 +27,7 @@ async fn list_marks(subscriber: &Session) -> String {
 
 async fn until_true(subscriber: &Session, condition: &str) {
     let select = format!("SELECT ({condition}) IS TRUE");
-    until(condition, 3 * PATIENCE, async || {
-        subscriber.holds(&select).await.then_some(())
-    })
-    .await;
+    subscriber.await_true_within(&select, 3 * PATIENCE).await;
 }
 
 /// Waits until a pass that begins after this call has ended.
@@ -62,19 +59,13 @@ async fn assert_longest_wait(pipeline: &Pipeline, subscriber: &Session, table: &
     assert_eq!(scrub["waiting_table"], table);
     assert!(scrub["stalled_seconds"].as_f64().unwrap() > 7200.0);
     let status = pipeline.run(&["status"]).await.stdout;
-    assert!(
-        status.contains(&format!("2 hours at table {table}")),
-        "{status}"
-    );
+    status.assert_has(&[&format!("2 hours at table {table}")]);
 }
 
 #[tokio::test]
 async fn a_difference_is_remembered_until_it_is_repaired() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
-    bed.publisher()
-        .await
-        .run("INSERT INTO t SELECT generate_series(1, 50), 0")
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    bed.run_on_publisher("INSERT INTO t SELECT generate_series(1, 50), 0")
         .await;
     let mut config = bed.config();
     config.text("snapshot", "mode", "initial");
@@ -82,32 +73,26 @@ async fn a_difference_is_remembered_until_it_is_repaired() {
     pipeline.catch_up().await;
     let subscriber = bed.subscriber().await;
     subscriber.run("UPDATE t SET v = 1").await;
-    pipeline.run(&["verify", "--table", "t"]).await.expect(7);
+    pipeline.exit_with(7, &["verify", "--table", "t"]).await;
     assert!(read_scrub(&pipeline).await["compared_at"].is_null());
     assert_ne!(pipeline.run(&["status", "--strict"]).await.code, 0);
     let rehearsal = ["cutover", "--check", "--no-verify"];
-    pipeline.run(&rehearsal).await.expect(8);
+    pipeline.exit_with(8, &rehearsal).await;
     pipeline
-        .run(&["cutover", "--check", "--accept=rows:public.t"])
-        .await
-        .expect(0);
+        .succeed(&["cutover", "--check", "--accept=rows:public.t"])
+        .await;
     assert_eq!(subscriber.value("SELECT sum(v) FROM t").await, "50");
 
-    pipeline
-        .run(&["verify", "--repair", "--yes"])
-        .await
-        .expect(0);
-    let status = pipeline.run(&["status", "--strict"]).await.expect(0).stdout;
-    assert!(status.contains("rows: last compared at 2"), "{status}");
-    assert!(status.contains("scrub: off"), "{status}");
+    pipeline.succeed(&["verify", "--repair", "--yes"]).await;
+    let status = pipeline.succeed(&["status", "--strict"]).await.stdout;
+    status.assert_has(&["rows: last compared at 2", "scrub: off"]);
     pipeline.terminate().await;
 }
 
 #[tokio::test]
 async fn intended_differences_are_named_and_others_are_marked() {
     let bed = Bed::new().await.bare();
-    let publisher = bed.publisher().await;
-    let subscriber = bed.subscriber().await;
+    let (publisher, subscriber) = bed.sessions().await;
     for table in [
         "plain",
         "accepted",
@@ -151,19 +136,14 @@ async fn intended_differences_are_named_and_others_are_marked() {
     config.set("publisher", "publication", r#"["most", "kept"]"#);
     config.set("consumer", "scrub_percent", 80);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     publisher
         .run("DELETE FROM archive WHERE id > 5; UPDATE triggered SET v = 2")
         .await;
     publisher.run("ALTER TABLE migrated ADD x int").await;
     await_pass(&subscriber).await;
     assert_eq!(list_marks(&subscriber).await, "accepted");
-    pipeline
-        .run(&["mark-synced", "public.accepted"])
-        .await
-        .expect(0);
+    pipeline.succeed(&["mark-synced", "public.accepted"]).await;
     await_pass(&subscriber).await;
     assert_eq!(list_marks(&subscriber).await, "");
     let mut omitted = list_omitted(&pipeline).await;
@@ -241,17 +221,12 @@ async fn mark_synced_accepts_only_the_rows_that_differ_when_it_runs() {
     assert_eq!(list_marks(&subscriber).await, "emptied grown moved same");
     pipeline.terminate().await;
 
-    let said = pipeline
-        .run(&["mark-synced", "--all"])
-        .await
-        .expect(0)
-        .stdout;
+    let said = pipeline.succeed(&["mark-synced", "--all"]).await.stdout;
     assert!(said.contains("0 changed, 1 missing, 1 extra"), "{said}");
     for (table, _, damage) in cases {
         run(damage, table).await;
     }
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     let marking = event("table_out_of_sync");
     pipeline.consumer().expect_in_log(marking);
     await_pass(&subscriber).await;
@@ -291,11 +266,8 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_stored_cutover() {
            DELETE FROM t WHERE id = 1"#,
         )
         .await;
-    pipeline.start_producer();
-    pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.start();
+    pipeline.consumer().expect_event("table_out_of_sync");
     until_true(&subscriber, "SELECT true FROM walbraid.out_of_sync").await;
     let different = format!(
         "\nwalbraid_scrub_tables_different{{stream=\"{}\"}} 1",
@@ -311,15 +283,10 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_stored_cutover() {
     for name in words.filter(|word| word.starts_with("walbraid_scrub_")) {
         assert!(metrics.contains(&format!("\n{name}{{")), "{name}");
     }
-    assert!(
-        subscriber
-            .holds("SELECT compared_at = '2020-01-01' FROM walbraid.scrubs")
-            .await
-    );
-    pipeline
-        .run(&["verify", "--repair", "--yes"])
-        .await
-        .expect(0);
+    subscriber
+        .assert_true("SELECT compared_at = '2020-01-01' FROM walbraid.scrubs")
+        .await;
+    pipeline.succeed(&["verify", "--repair", "--yes"]).await;
 
     // The plain cutover of 0.6.0 stored this.
     subscriber
@@ -332,7 +299,7 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_stored_cutover() {
     .await;
     subscriber.run("INSERT INTO t VALUES (0)").await;
     assert_eq!(list_marks(&subscriber).await, "");
-    pipeline.run(&["setup"]).await.expect(0);
+    pipeline.succeed(&["setup"]).await;
     until_true(&subscriber, "SELECT true FROM walbraid.out_of_sync").await;
     pipeline.terminate().await;
 }

@@ -9,7 +9,7 @@ use walbraid_tests::process::Process;
 use walbraid_tests::soak;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
-use walbraid_tests::wait::{PATIENCE, moment, until};
+use walbraid_tests::wait::{PATIENCE, eventually, moment, until};
 use walbraid_tests::watch::Watch;
 
 use super::tenants::{DEPENDENCY, IS_PREFIX, TOTAL, Tenants, one_logs};
@@ -104,9 +104,8 @@ async fn the_order_switches_after_a_crash_with_uneven_lanes_and_pending_prepares
     stream.until("SELECT count(*) = 2 * 17 FROM entry").await;
     stream
         .pipeline
-        .run(&["wait", "--timeout", "2"])
-        .await
-        .expect(3);
+        .exit_with(3, &["wait", "--timeout", "2"])
+        .await;
     let committed = async || stream.bed.topic.committed(&group).await;
     assert!(until("an offset is committed", PATIENCE, committed).await < unapplied);
     member.kill().await;
@@ -115,8 +114,7 @@ async fn the_order_switches_after_a_crash_with_uneven_lanes_and_pending_prepares
     stream.publisher.run(&commit).await;
     let commit = prepare(&stream, 2).await;
     let member = stream.member(&[TOTAL]);
-    stream.pipeline.catch_up().await;
-    stream.bed.assert_equal().await;
+    stream.pipeline.catch_up_equal(&stream.bed).await;
     let advanced = async || committed().await.filter(|offset| *offset >= unapplied);
     until("the offset follows", PATIENCE, advanced).await;
     member.kill().await;
@@ -136,7 +134,7 @@ async fn members_that_disagree_follow_the_one_with_partition_zero() {
     let mut members = Vec::new();
     for order in [TOTAL, DEPENDENCY] {
         let mut member = stream.member(&[order]);
-        member.expect_in_log(event("lane_order_differs"));
+        member.expect_event("lane_order_differs");
         members.push(member);
         stream.pipeline.catch_up().await;
     }
@@ -145,11 +143,11 @@ async fn members_that_disagree_follow_the_one_with_partition_zero() {
     members.remove(0).terminate().await;
     stream.until_applied_by(&[&members[0]]).await;
     members.push(stream.member(&[TOTAL]));
-    members[1].expect_in_log(event("lane_order_differs"));
+    members[1].expect_event("lane_order_differs");
     let is_total = "SELECT lane_order = 'total' FROM walbraid.lanes WHERE lane = 0";
-    until("the new member leads or follows", PATIENCE, async || {
+    eventually("the new member leads or follows", async || {
         let follows = members[1].count_in_log(event("lane_order_differs")) > 0;
-        (follows || stream.subscriber.holds(is_total).await).then_some(())
+        follows || stream.subscriber.holds(is_total).await
     })
     .await;
     load.stop().await;
@@ -161,7 +159,7 @@ async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine()
     let stream = Tenants::start(4).await;
     let mut member = stream.member(&[DEPENDENCY, "consumer.workers_total=2"]);
     member.expect_in_log(event("lane_stopped").with("is_confined=true"));
-    member.expect_in_log(event("apply_retry_started"));
+    member.expect_event("apply_retry_started");
     let write = async |tenants: &[(u32, u32)]| {
         for (a, b) in tenants {
             stream.publisher.run(&format!("CALL move({a}, {b})")).await;
@@ -185,9 +183,8 @@ async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine()
     assert_eq!(lanes[2]["state"], "running");
     stream
         .pipeline
-        .run(&["wait", "--timeout", "60"])
-        .await
-        .expect(4);
+        .exit_with(4, &["wait", "--timeout", "60"])
+        .await;
     stream
         .subscriber
         .run("ALTER TABLE entry DROP CONSTRAINT no")
@@ -258,16 +255,12 @@ async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
             .subscriber
             .value(&format!("SELECT max(commit_lsn) {from}"))
             .await;
-        stream
-            .pipeline
-            .run(&["skip", "--lsn", &lsn])
-            .await
-            .expect(0);
+        stream.pipeline.succeed(&["skip", "--lsn", &lsn]).await;
     };
     let mut member = stream.member(&[DEPENDENCY]);
     member
         .expect_in_log(event("lane_stopped").with("is_confined=true"))
-        .expect_in_log(event("table_out_of_sync"));
+        .expect_event("table_out_of_sync");
     skip(1).await;
     stream
         .until("SELECT count(*) = 2 FROM walbraid.failed_transactions")
@@ -275,11 +268,11 @@ async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
     stream.until("SELECT count(*) = 4 FROM note").await;
     member.terminate().await;
     let mut member = stream.member(&[TOTAL]);
-    member.expect_in_log(event("table_out_of_sync"));
+    member.expect_event("table_out_of_sync");
     assert_ne!(member.expect_in_log("ERROR").end().await, 0);
     skip(2).await;
     let mut member = stream.member(&[TOTAL]);
-    member.expect_in_log(event("table_out_of_sync"));
+    member.expect_event("table_out_of_sync");
     stream.until_applied_by(&[&member]).await;
     stream.finish([member]).await;
 }
@@ -290,13 +283,13 @@ async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
     let settings = [DEPENDENCY, "consumer.workers_total=2"];
     let mut members = [stream.member(&settings), stream.member(&settings)];
     for member in &mut members {
-        member.expect_in_log(event("extra_partitions"));
+        member.expect_event("extra_partitions");
     }
     let load = stream.load();
     for lanes in [3, 64] {
         stream.pipeline.catch_up().await;
         let setting = format!("kafka.partitions={lanes}");
-        stream.pipeline.producer.take().unwrap().terminate().await;
+        stream.pipeline.terminate_producer().await;
         let producer = Process::start(&stream.pipeline.config, &["produce", "--set", &setting]);
         stream.pipeline.producer = Some(producer);
         // A new partition may not have a leader yet.
@@ -323,7 +316,7 @@ async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
             .await
     );
     let (pipeline, bed) = stream.finish(members).await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.succeed(&["teardown"]).await;
     assert_eq!(bed.subscriber().await.value(origins).await, "0");
 }
 
@@ -335,9 +328,8 @@ async fn lanes_added_while_no_consumer_runs_appear_in_status_and_keep_total_orde
     stream.publisher.run("CALL move(1, 2)").await;
     stream
         .pipeline
-        .run(&["setup", "--set", "kafka.partitions=3"])
-        .await
-        .expect(0);
+        .succeed(&["setup", "--set", "kafka.partitions=3"])
+        .await;
     stream
         .pipeline
         .producer()
@@ -347,7 +339,7 @@ async fn lanes_added_while_no_consumer_runs_appear_in_status_and_keep_total_orde
     let lanes = stream.status().await;
     assert_eq!(lanes[2]["applied_lsn"], lanes[0]["applied_lsn"]);
     let mut member = stream.member(&[]);
-    member.expect_in_log(event("extra_partitions"));
+    member.expect_event("extra_partitions");
     stream.until("SELECT count(*) > 50 FROM entry").await;
     load.stop().await;
     stream.pipeline.catch_up().await;
@@ -369,8 +361,8 @@ async fn a_restart_skips_the_heartbeats_of_an_idle_lane_but_not_its_next_transac
     stream.publisher.run("CALL move(0, 0)").await;
     stream.publisher.run("CALL move(1, 1)").await;
     let member = stream.member(&[]);
-    member.wait_for_log(event("heartbeats_skipped")).await;
-    stream.pipeline.run(&["check"]).await.expect(0);
+    member.await_event("heartbeats_skipped").await;
+    stream.pipeline.succeed(&["check"]).await;
     stream.finish([member]).await;
 }
 
@@ -383,9 +375,7 @@ async fn sixteen_lanes_survive_crashes_of_a_subscriber_with_default_limits() {
         "max_connections = 100",
         "wal_writer_delay = '10s'",
     ] {
-        bed.subscriber()
-            .await
-            .run(&format!("ALTER SYSTEM SET {setting}"))
+        bed.run_on_subscriber(&format!("ALTER SYSTEM SET {setting}"))
             .await;
     }
     bed.stack.stop(Server::Subscriber).await;
@@ -397,8 +387,7 @@ async fn sixteen_lanes_survive_crashes_of_a_subscriber_with_default_limits() {
         .set("consumer", "workers", 4)
         // A crash then takes back commits that have returned.
         .set("consumer", "flush_interval_ms", 2000);
-    let mut pipeline = bed.set_up(&config).await;
-    pipeline.start_producer();
+    let mut pipeline = bed.produce_with(&config).await;
     bank::open(&bed.publisher().await).await;
     for order in [TOTAL, DEPENDENCY] {
         let start = |()| Process::start(&pipeline.config, &["consume", "--set", order]);

@@ -12,7 +12,7 @@ use walbraid_tests::log::LogPattern;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::LANE;
-use walbraid_tests::wait::{PATIENCE, moment, until};
+use walbraid_tests::wait::{PATIENCE, eventually, moment, until};
 use walbraid_tests::watch::Watch;
 
 pub(super) const TOTAL: &str = "lanes.order=total";
@@ -63,8 +63,7 @@ impl Load {
 
 impl Tenants {
     pub(super) async fn start(partitions: u32) -> Self {
-        let bed = Bed::new().await.bare();
-        bed.both(SCHEMA).await;
+        let bed = Bed::bare_with(SCHEMA).await;
         let publisher = bed.publisher().await;
         let has_two_phase = "SELECT current_setting('server_version_num')::int >= 150000";
         let mut config = bed.config();
@@ -77,8 +76,7 @@ impl Tenants {
             .set("kafka", "partitions", partitions)
             .text("consumer", "workers", "auto")
             .text("lanes", "key", "tenant");
-        let mut pipeline = bed.set_up(&config).await;
-        pipeline.start_producer();
+        let pipeline = bed.produce_with(&config).await;
         Self {
             pipeline,
             publisher,
@@ -138,10 +136,7 @@ impl Tenants {
 
     /// Waits until a query on the subscriber returns true.
     pub(super) async fn until(&self, sql: &str) {
-        until(sql, PATIENCE, async || {
-            self.subscriber.holds(sql).await.then_some(())
-        })
-        .await;
+        eventually(sql, async || self.subscriber.holds(sql).await).await;
     }
 
     /// Waits until all lanes run, and exactly these members apply them.
@@ -157,8 +152,7 @@ impl Tenants {
 
     /// The lanes in `status --json`.
     pub(super) async fn status(&self) -> Vec<Value> {
-        let status = self.pipeline.run(&["status", "--json"]).await.expect(0);
-        let status: Value = serde_json::from_str(&status.stdout).unwrap();
+        let status = self.pipeline.succeed(&["status", "--json"]).await.json();
         status["lanes"].as_array().unwrap().clone()
     }
 
@@ -167,8 +161,7 @@ impl Tenants {
         mut self,
         members: impl IntoIterator<Item = Process>,
     ) -> (Pipeline, Bed) {
-        self.pipeline.catch_up().await;
-        self.bed.assert_equal().await;
+        self.pipeline.catch_up_equal(&self.bed).await;
         self.consistent.finish().await;
         for member in members {
             member.terminate().await;

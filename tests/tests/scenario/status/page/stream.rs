@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, run};
+use walbraid_tests::text::AssertText;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use super::browser::Browser;
@@ -16,7 +16,7 @@ const SERVED: &str = "the status page is served at ";
 async fn serve(config: &Path) -> (Process, String) {
     let arguments = ["status", "--listen", "127.0.0.1:0", "--watch", "1"];
     let process = Process::start(config, &arguments);
-    process.wait_for_log(event("status_page_served")).await;
+    process.await_event("status_page_served").await;
     let log = process.log().join("\n");
     let (_, rest) = log.split_once(SERVED).unwrap();
     let url = rest.split_whitespace().next().unwrap().to_owned();
@@ -34,8 +34,7 @@ async fn wait_for_verdict(config: &Path, words: &str) -> String {
 
 #[tokio::test]
 async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1), (2)").await;
     let mut config = bed.config();
@@ -45,8 +44,7 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
     let text = wait_for_verdict(&file, "is not healthy: all 3 lanes are down: neither").await;
     assert!(text.contains("HINT:  Start \"walbraid produce\""), "{text}");
 
-    pipeline.start_producer();
-    pipeline.start_consumer();
+    pipeline.start();
     pipeline.catch_up().await;
     let text = wait_for_verdict(&file, "\" is healthy: lag ").await;
     let lines = Vec::from_iter(text.lines());
@@ -67,14 +65,9 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
         !text.contains("public.t") && count_lsns(&text) == 0,
         "{text}"
     );
-    let verbose = pipeline
-        .run(&["status", "--verbose"])
-        .await
-        .expect(0)
-        .stdout;
+    let verbose = pipeline.succeed(&["status", "--verbose"]).await.stdout;
     assert_eq!(count_lsns(&verbose), 3 * 6, "{verbose}");
-    let json = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
-    let json: Value = serde_json::from_str(&json).unwrap();
+    let json = pipeline.succeed(&["status", "--json"]).await.json();
     assert!(
         json["health"] == "healthy" && json["retained_wal_bytes"].is_u64(),
         "{json}"
@@ -84,7 +77,7 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
         wait_for_verdict(&half, &format!("is unknown: the {side} was not queried")).await;
     }
 
-    bed.subscriber().await.run("DROP TABLE t").await;
+    bed.run_on_subscriber("DROP TABLE t").await;
     publisher.run("INSERT INTO t VALUES (3)").await;
     pipeline.consumer().stops(26).await;
     let text = wait_for_verdict(&file, "is not healthy: ").await;
@@ -99,14 +92,11 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
 
 #[tokio::test]
 async fn the_page_has_the_sections_of_the_text_without_their_values() {
-    let bed = Bed::new().await.bare();
-    bed.both("CREATE TABLE t (id int PRIMARY KEY, pin text)")
-        .await;
+    let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY, pin text)").await;
     let mut pipeline = bed.pipeline().await;
     pipeline
-        .run(&["cutover", "--quiet-period=0", "--reverse"])
-        .await
-        .expect(0);
+        .succeed(&["cutover", "--quiet-period=0", "--reverse"])
+        .await;
     pipeline.await_end().await;
     let new = bed.subscriber().await;
     let name = new.value("SELECT pubname FROM pg_publication").await;
@@ -120,7 +110,7 @@ async fn the_page_has_the_sections_of_the_text_without_their_values() {
         SELECT stream, 'public', 't', 'ready', 'initial' FROM walbraid.streams;
         INSERT INTO walbraid.deferred_ddl (stream, statement, error)
         SELECT stream, 'CHECK (pin <> ''hunter2'')', 'violated' FROM walbraid.streams; COMMIT";
-    bed.publisher().await.run(failure).await;
+    bed.run_on_publisher(failure).await;
     let file = pipeline.config.with_extension("reverse.toml");
     let exclusion = "[publisher]\nexclude_columns = [\"public.t.pin\"]";
     let settings = std::fs::read_to_string(&file).unwrap();
@@ -140,14 +130,9 @@ async fn the_page_has_the_sections_of_the_text_without_their_values() {
         let fact = serde_json::json!([label, summary.expect(&text)]);
         assert!(page.contains(&fact.to_string()), "{fact} in {page}");
     }
-    assert!(
-        text.contains("violated: CHECK (pin <> 'hunter2')"),
-        "{text}"
-    );
-    assert!(
-        page.contains("failed: violated") && !page.contains("hunter2"),
-        "{page}"
-    );
+    text.assert_has(&["violated: CHECK (pin <> 'hunter2')"]);
+    page.assert_has(&["failed: violated"]);
+    page.assert_lacks(&["hunter2"]);
     server.terminate().await;
 }
 
@@ -170,7 +155,7 @@ mod long {
         let create = |name| format!("CREATE TABLE {name} (id int PRIMARY KEY DEFAULT 0);");
         let create = String::from_iter(tables.iter().map(create));
         bed.both(&format!("CREATE SCHEMA {schema}; {create}")).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let (publisher, subscriber) = bed.sessions().await;
         let publish = format!(
             "DROP PUBLICATION everything; CREATE PUBLICATION everything FOR TABLE {}",
             tables.join(", ")
@@ -186,17 +171,13 @@ mod long {
         assert_eq!(page.matches("<td>pending</td>").count(), 150, "{page}");
         browser.assert_fits().await;
 
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline.run(&["wait"]).await.expect(0);
+        pipeline.start();
+        pipeline.succeed(&["wait"]).await;
         let retained = "WAL retained on the publisher";
         let page = browser
             .wait_for(&[HEALTHY, "150 of 150 copies finished", retained])
             .await;
-        assert!(
-            !page.contains(&schema) && !page.contains("<b>unknown"),
-            "{page}"
-        );
+        page.assert_lacks(&[&schema, "<b>unknown"]);
 
         pipeline.consumer().expect_in_log("");
         let remove = format!("ALTER PUBLICATION everything DROP TABLE {hostile}");
@@ -232,8 +213,7 @@ mod long {
 
     #[tokio::test]
     async fn the_page_says_what_it_cannot_reach_and_visitors_cause_no_queries() {
-        let bed = Bed::new().await.bare();
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let bed = Bed::bare_with("CREATE TABLE t (id int PRIMARY KEY)").await;
         let url = reqwest::Url::parse(&bed.subscriber_url).unwrap();
         let proxy = Proxy::to(&format!(
             "{}:{}",

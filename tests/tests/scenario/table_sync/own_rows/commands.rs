@@ -22,7 +22,7 @@ mod long {
             CREATE TABLE own PARTITION OF flat DEFAULT;
             CREATE TABLE split (id int PRIMARY KEY) PARTITION BY RANGE (id);
             CREATE TABLE ours PARTITION OF split FOR VALUES FROM (0) TO (9)";
-        bed.subscriber().await.run(local).await;
+        bed.run_on_subscriber(local).await;
         let schema = "CREATE TABLE flat (id int PRIMARY KEY); INSERT INTO flat VALUES (1), (2);
             CREATE TABLE split (id int PRIMARY KEY) PARTITION BY RANGE (id);
             CREATE TABLE theirs PARTITION OF split DEFAULT; INSERT INTO split TABLE flat";
@@ -46,18 +46,17 @@ mod long {
         let script = "DELETE FROM @ WHERE id < 3
             ALTER TABLE @ ADD token float8 DEFAULT random(), ALTER id TYPE bigint";
         migrate_both(&bed, script).await;
-        pipeline.run(&APPLY).await.expect(0);
+        pipeline.succeed(&APPLY).await;
         pipeline.catch_up().await;
         for table in ["keyed", "keyless"] {
             assert_eq!(list_values(&bed, "id", table).await, "1 2 3 4");
             let name = format!("public.{table}");
             pipeline
-                .run(&["verify", "--ignore-extra", "--table", &name])
-                .await
-                .expect(0);
+                .succeed(&["verify", "--ignore-extra", "--table", &name])
+                .await;
         }
         assert_eq!(list_marked(&bed).await, "");
-        bed.publisher().await.run("ALTER TABLE keyed DROP n").await;
+        bed.run_on_publisher("ALTER TABLE keyed DROP n").await;
         let asked = pipeline.run(&APPLY[..3]).await.stderr;
         assert_has(&asked, &["DELETES 4 values of column public.keyed.n."]);
         pipeline.terminate().await;

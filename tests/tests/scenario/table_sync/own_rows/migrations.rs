@@ -12,7 +12,7 @@ async fn a_new_serial_key_names_the_same_rows_in_another_physical_order() {
         INSERT INTO visits SELECT generate_series(1, 9)";
     let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, schema).await;
     let reorder = "UPDATE visits SET page = page WHERE page = 1";
-    bed.subscriber().await.run(reorder).await;
+    bed.run_on_subscriber(reorder).await;
     let script = "ALTER TABLE visits ADD id bigserial PRIMARY KEY, REPLICA IDENTITY DEFAULT
         DELETE FROM visits WHERE page = 5";
     migrate(&bed.publisher().await, script).await;
@@ -23,7 +23,6 @@ async fn a_new_serial_key_names_the_same_rows_in_another_physical_order() {
 mod long {
     use walbraid_tests::bed::Pipeline;
     use walbraid_tests::log::event;
-    use walbraid_tests::wait::{PATIENCE, until};
 
     use super::*;
     use crate::ddl::commands::assert_has;
@@ -38,7 +37,7 @@ mod long {
 
     /// All of the script reaches the consumer before a copy's snapshot does.
     async fn migrate_at_once(bed: &Bed, pipeline: &mut Pipeline, script: &str) {
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         migrate(&bed.publisher().await, script).await;
         pipeline.start_producer();
         pipeline.catch_up().await;
@@ -80,10 +79,7 @@ mod long {
         subscriber.run("DELETE FROM keyed WHERE id = 9").await;
         pipeline.restart_consumer().await;
         let is_checked = "SELECT NOT EXISTS (TABLE walbraid.deferred_ddl)";
-        until("the constraint is checked", PATIENCE, async || {
-            subscriber.holds(is_checked).await.then_some(())
-        })
-        .await;
+        subscriber.await_true(is_checked).await;
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
@@ -93,7 +89,7 @@ mod long {
         let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
         let local = "INSERT INTO keyed VALUES (9, -9)";
-        bed.subscriber().await.run(local).await;
+        bed.run_on_subscriber(local).await;
         let failed = event("deferred_ddl_failed");
         pipeline.consumer().expect_in_log(failed.clone());
         migrate(
@@ -102,7 +98,7 @@ mod long {
         )
         .await;
         pipeline.consumer().wait_for_log(failed).await;
-        pipeline.run(&["resync", "keyed", "--yes"]).await.expect(0);
+        pipeline.succeed(&["resync", "keyed", "--yes"]).await;
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
@@ -112,9 +108,9 @@ mod long {
         let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;
         let local = "INSERT INTO keyed VALUES (9, 99); DELETE FROM keyed WHERE id = 4";
-        bed.subscriber().await.run(local).await;
+        bed.run_on_subscriber(local).await;
         let rewrite = "ALTER TABLE keyed ALTER n TYPE uuid USING gen_random_uuid()";
-        bed.publisher().await.run(rewrite).await;
+        bed.run_on_publisher(rewrite).await;
         assert_has(&pipeline.consumer().stops(26).await, &["walbraid resync"]);
         assert_eq!(list_values(&bed, "n", "keyed").await, "1 2 3 99");
     }
@@ -136,7 +132,7 @@ mod long {
             ALTER TABLE @ ALTER rank SET NOT NULL, ADD CHECK (rank IS NOT NULL)
             INSERT INTO @ (n, amount, state, rank) VALUES (6, 6, 'open', 6)
             DELETE FROM @ WHERE n = 6";
-        pipeline.producer.take().unwrap().terminate().await;
+        pipeline.terminate_producer().await;
         migrate_both(&bed, script).await;
         let relabel = "ALTER TYPE state RENAME VALUE 'open' TO 'new'";
         publisher.run(relabel).await;
@@ -147,7 +143,7 @@ mod long {
             assert_eq!(rows, "10:5:new 12:6:new 2:1 4:20 6:3 8:4", "{table}");
         }
         assert_eq!(list_marked(&bed).await, "");
-        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.succeed(&["schema", "diff"]).await;
 
         // No archived value is given up for a new type, and no hint proposes that.
         let rewrite = "ALTER TABLE keyed ALTER amount TYPE uuid USING gen_random_uuid()";
@@ -162,12 +158,12 @@ mod long {
         let bed = Bed::new().await.bare();
         let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
         let reuse = "DELETE FROM keyed WHERE id = 1; INSERT INTO keyed VALUES (1, 10)";
-        bed.publisher().await.run(reuse).await;
+        bed.run_on_publisher(reuse).await;
         let message = pipeline.consumer().stops(27).await;
         let first = "HINT:  `walbraid conflicts` shows the local row. To keep it";
         assert_has(&message, &[first]);
         let renumber = "UPDATE keyed SET id = -1 WHERE id = 1";
-        bed.subscriber().await.run(renumber).await;
+        bed.run_on_subscriber(renumber).await;
         pipeline.start_consumer();
         pipeline.catch_up().await;
         assert_eq!(list_values(&bed, "n", "keyed").await, "1 2 3 4 10");

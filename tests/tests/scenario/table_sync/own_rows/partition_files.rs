@@ -55,7 +55,7 @@ const CASES: [[&str; 3]; 20] = [
 #[tokio::test]
 async fn only_a_truncate_of_a_partition_removes_its_local_rows() {
     let bed = Bed::new().await.bare();
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let fill = |text: &str, at: usize| text.replace('@', &format!("t{at}"));
     let tables = CASES.iter().enumerate();
     let schema =
@@ -66,7 +66,7 @@ async fn only_a_truncate_of_a_partition_removes_its_local_rows() {
     publisher.run(method).await;
     subscriber.run(method).await;
     let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, &schema).await;
-    pipeline.producer.take().unwrap().terminate().await;
+    pipeline.terminate_producer().await;
     for (at, [_, script, _]) in CASES.iter().enumerate() {
         subscriber.run(&fill("INSERT INTO @ VALUES (9)", at)).await;
         migrate(&publisher, &fill(script, at)).await;

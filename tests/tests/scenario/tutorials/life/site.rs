@@ -8,7 +8,7 @@ use walbraid_tests::cluster::StandbyOptions;
 use walbraid_tests::pooler::{PgBouncer, add_switch_commands, write_script};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::eventually;
 
 use super::LifePlan;
 use super::operator::{SiteOperator, find_command, list_commands};
@@ -68,7 +68,7 @@ impl LivingSite {
         };
         let reader = Box::pin(open_reader).await;
         let replica = Bed::on(Stack::own(OLD_MAJOR, OLD_MAJOR).await).await;
-        replica.subscriber().await.run(CREATE_ADMIN).await;
+        replica.run_on_subscriber(CREATE_ADMIN).await;
         let live_url = reader.bed.publisher_url.clone();
         let application = reader.open_application(&live_url).await;
         application.run(shop::SCHEMA).await;
@@ -349,8 +349,8 @@ impl LivingSite {
             .run_command(&format!("{wait} --timeout 60"))
             .await;
         let status = find_command(GUIDE, "status").replace(MOVED_FILE, file);
-        until(&format!("{file} is healthy"), PATIENCE, async || {
-            (self.operator.try_command(&status).await.code == 0).then_some(())
+        eventually(&format!("{file} is healthy"), async || {
+            self.operator.try_command(&status).await.code == 0
         })
         .await;
     }
@@ -390,10 +390,10 @@ impl LivingSite {
         if let Some(file) = &self.export_file {
             self.await_health(file).await;
             // Kafka makes a transaction readable in one partition after another.
-            until("the export has the probe", PATIENCE, async || {
+            eventually("the export has the probe", async || {
                 let topics = ExportedTopics::read(&self.operator.reader.bed, "public.probes").await;
                 let probes = topics.fold_rows("probes");
-                probes.iter().any(|row| row["id"] == release).then_some(())
+                probes.iter().any(|row| row["id"] == release)
             })
             .await;
         }

@@ -39,7 +39,7 @@ impl SinkProgram for JdbcSink {
         let bed = &export.reader.bed;
         let [table, _] = read_blocks("The example");
         let role = "CREATE USER sink PASSWORD 'secret'; GRANT ALL ON invoices TO sink";
-        bed.subscriber().await.run(&(table + role)).await;
+        bed.run_on_subscriber(&(table + role)).await;
         let [common, avro, json, _] = read_blocks(Self::NAME);
         let properties = common + &export.format.choose(avro, json);
         let (apicurio, _) = bed
@@ -58,7 +58,7 @@ impl SinkProgram for JdbcSink {
 
     async fn add_columns(&self, export: &InvoiceExport) {
         let [_, _, _, alter] = read_blocks(Self::NAME);
-        export.reader.bed.subscriber().await.run(&alter).await;
+        export.reader.bed.run_on_subscriber(&alter).await;
     }
 
     async fn read_rows(&self, export: &InvoiceExport) -> Value {

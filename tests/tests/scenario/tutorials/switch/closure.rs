@@ -4,7 +4,7 @@
 mod long {
     use walbraid_tests::pooler::read_guide_block;
     use walbraid_tests::session::Session;
-    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, until};
 
     use crate::ddl::commands::{as_role, assert_has};
     use crate::tutorials::WORK;
@@ -78,8 +78,8 @@ mod long {
         old.run("TRUNCATE visits").await;
         old.run("SELECT pg_replication_origin_session_reset()")
             .await;
-        until("the tables are marked", PATIENCE, async || {
-            (old.value(MARKS).await == r#"{"a: \"b\", c",notes,visits}"#).then_some(())
+        eventually("the tables are marked", async || {
+            old.value(MARKS).await == r#"{"a: \"b\", c",notes,visits}"#
         })
         .await;
         let servers = reader.localize("publisher db2.example/shop, subscriber db1.example/shop");
@@ -147,13 +147,13 @@ mod long {
         let copy = "SELECT format('CREATE USER reviewer PASSWORD %L', rolpassword)
             FROM pg_authid WHERE rolname = 'reviewer'";
         let copy = old.value(copy).await;
-        reader.bed.subscriber().await.run(&copy).await;
+        reader.bed.run_on_subscriber(&copy).await;
         old.run(&site).await;
         drop(old);
         reader.follow_until("walbraid wait").await;
         // The setup would have refused a role that can read the capture's key.
         let reading = "GRANT pg_read_all_data TO analyst";
-        reader.bed.publisher().await.run(reading).await;
+        reader.bed.run_on_publisher(reading).await;
         let privileges = read_privileges(&reader.bed.publisher().await).await;
         rehearse(&reader).await;
 
@@ -193,9 +193,7 @@ mod long {
             .expect(0);
         let old = reader.bed.publisher().await;
         assert_eq!(read_privileges(&old).await, privileges);
-        assert_eq!(
-            old.value("SELECT count(*) FROM pg_replication_slots").await,
-            "0"
-        );
+        old.assert_value("SELECT count(*) FROM pg_replication_slots", "0")
+            .await;
     }
 }

@@ -21,7 +21,7 @@ mod long {
         let mut reader = TutorialReader::open_on_stock("migration.md", stock).await;
         let old = reader.bed.publisher_url.clone();
         let create = "CREATE TABLE receipts (id serial PRIMARY KEY, name text, state state)";
-        reader.bed.publisher().await.run(CRON).await;
+        reader.bed.run_on_publisher(CRON).await;
         let job = BlockedJob::block(&reader).await;
         let schedule = format!(
             "{create}; SELECT cron.schedule('* * * * *',
@@ -29,7 +29,7 @@ mod long {
         );
         reader.open_application(&old).await.run(&schedule).await;
         reader.follow_until("walbraid.subscriber.sql").await;
-        reader.bed.subscriber().await.run(CRON).await;
+        reader.bed.run_on_subscriber(CRON).await;
         reader.follow_until("walbraid wait").await;
         let pooler = PgBouncer::start(&old, "app").await;
         let drivers = Service::start("drivers", &[&pooler.url, &old]).await;

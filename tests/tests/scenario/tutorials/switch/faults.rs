@@ -15,7 +15,7 @@ mod long {
     use walbraid_tests::receipts::ReceiptClients;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::{PATIENCE, eventually, moment, until};
 
     use crate::ddl::commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
@@ -132,10 +132,10 @@ mod long {
         /// The held script must end without being released.
         async fn await_script_end(&self) {
             let pid = std::fs::read_to_string(self.reader.locate("held")).unwrap();
-            until("the command ends with walbraid", PATIENCE, async || {
+            eventually("the command ends with walbraid", async || {
                 // A zombie has no command line.
                 let line = std::fs::read(format!("/proc/{}/cmdline", pid.trim()));
-                line.unwrap_or_default().is_empty().then_some(())
+                line.unwrap_or_default().is_empty()
             })
             .await;
             self.remove("held");
@@ -159,16 +159,13 @@ mod long {
             let port = bed.publisher().await.value("SHOW port").await;
             let is_old = format!("SELECT bool_and(port = {port}) FROM receipts_0");
             let subscriber = bed.subscriber().await;
-            assert!(subscriber.holds(&is_old).await);
+            subscriber.assert_true(&is_old).await;
             let slots = "SELECT count(*) FROM pg_replication_slots";
             assert_eq!(subscriber.value(slots).await, "0");
             let publisher = bed.publisher().await;
-            assert_eq!(
-                publisher
-                    .value(&format!("{slots} WHERE NOT temporary"))
-                    .await,
-                "1"
-            );
+            publisher
+                .assert_value(&format!("{slots} WHERE NOT temporary"), "1")
+                .await;
             assert_eq!(read_privileges(&publisher).await, self.privileges);
             let status = run(&self.config, &["status"]).await.expect(0).stdout;
             assert!(!status.contains("cutover --switch"), "{status}");
@@ -185,10 +182,7 @@ mod long {
                     let command = self.launch(&[]);
                     let waits = "SELECT EXISTS (SELECT FROM pg_replication_slots
                                                 WHERE confirmed_flush_lsn IS NULL)";
-                    until("the slot is being created", PATIENCE, async || {
-                        observer.holds(waits).await.then_some(())
-                    })
-                    .await;
+                    observer.await_true(waits).await;
                     command.kill().await;
                     open.run("ROLLBACK").await;
                     self.clients.await_progress().await;
@@ -236,10 +230,7 @@ mod long {
                     );
                     // Sessions in the closed database are ended.
                     let observer = Session::open(&bed.stack.addresses.publisher_url).await;
-                    until("the old server is closed", PATIENCE, async || {
-                        observer.holds(&closed).await.then_some(())
-                    })
-                    .await;
+                    observer.await_true(&closed).await;
                     command.kill().await;
                     stream.resume();
                     self.assert_unfinished().await;

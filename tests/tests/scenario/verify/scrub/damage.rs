@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use walbraid_tests::proxy::Proxy;
 use walbraid_tests::soak;
+use walbraid_tests::wait::eventually;
 use walbraid_tests::wait::moment;
 
 use super::*;
@@ -103,9 +104,9 @@ async fn repair_tables(pipeline: &Pipeline, subscriber: &Session, damaged: &[&st
     assert_eq!(list_marks(subscriber).await, damaged.join(" "));
     for table in damaged {
         // A migration can make a repair fail.
-        until("the table is repaired", PATIENCE, async || {
+        eventually("the table is repaired", async || {
             let repair = ["verify", "--repair", "--yes", "--table", table];
-            (pipeline.run(&repair).await.code == 0).then_some(())
+            pipeline.run(&repair).await.code == 0
         })
         .await;
     }
@@ -122,8 +123,7 @@ async fn await_marks_under_lag(subscriber: &Session, count: usize) {
 }
 
 async fn play_seeds(bed: Bed, is_lagging: bool) {
-    let publisher = bed.publisher().await;
-    let subscriber = bed.subscriber().await;
+    let (publisher, subscriber) = bed.sessions().await;
     for (table, key_type, rest, rows) in TABLES {
         bed.both(&format!(
             "CREATE TABLE {table} (n int, k {key_type}, v int DEFAULT 0, w int,
@@ -144,9 +144,7 @@ async fn play_seeds(bed: Bed, is_lagging: bool) {
     let kafka = Proxy::to_kafka(&bed.topic.kafka).await;
     config.text("kafka", "bootstrap.servers", &kafka.address());
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().expect_event("table_out_of_sync");
     // The processes could not start with Kafka's delay.
     pipeline.catch_up().await;
     let is_done = Cell::new(false);
@@ -176,9 +174,7 @@ async fn play_seeds(bed: Bed, is_lagging: bool) {
     let ((), marks) = tokio::join!(write, damage);
     // A false mark could have come and gone between two checks.
     assert!(pipeline.consumer().count_in_log("the scrub found") <= marks);
-    pipeline.catch_up().await;
-    bed.assert_equal().await;
-    pipeline.terminate().await;
+    pipeline.finish_equal(&bed).await;
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ async fn compare_versions(publisher_version: u32, subscriber_version: u32) {
     let create = format!("CREATE DATABASE {name} TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'");
     admin.run(&create).await;
     bed.both(SCHEMA).await;
-    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let (publisher, subscriber) = bed.sessions().await;
     let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
     publisher.run(&publish).await;
     let convert = "ALTER TABLE keyed ALTER converted TYPE jsonb";
