@@ -331,7 +331,7 @@ mod long {
     }
 
     async fn apply_with_the_jdbc_sink(format: &str) {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         let _topics = EventTopics::new(&bed, &bed.name);
         bed.both(include_str!("debezium/sink.sql")).await;
         let publisher = bed.publisher().await;

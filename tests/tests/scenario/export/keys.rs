@@ -149,7 +149,7 @@ mod long {
 
     #[tokio::test]
     async fn json_keys_keep_their_bytes_across_migrations_a_restart_and_a_new_copy() {
-        check_keys_across_migrations(Bed::new().await.bare(), "json").await;
+        check_keys_across_migrations(Bed::new().await, "json").await;
     }
 
     #[tokio::test]

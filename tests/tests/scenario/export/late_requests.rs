@@ -291,14 +291,13 @@ mod long {
 
     #[tokio::test]
     async fn wait_ignores_the_previous_exporters_error_during_a_slow_start() {
-        let bed = Bed::new().await.bare();
+        let bed = Bed::new().await;
         bed.run_on_publisher(TABLE).await;
         let mut config = alone(&bed);
         let mut pipeline = bed.set_up(config.text("export", "snapshot", "never")).await;
         pipeline.start_producer();
-        pipeline
-            .fail(2, &["export", "--set=export.start_lsn=0/1"])
-            .await;
+        let (start, exit) = ("--set=export.start_lsn=0/1", "--set=export.on_error=exit");
+        pipeline.fail(2, &["export", start, exit]).await;
         let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
         let opening = RequestFilter::Kafka(name_request("export", INIT_PRODUCER_ID));
         let _traps =

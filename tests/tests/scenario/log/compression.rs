@@ -32,8 +32,9 @@ mod long {
     }
 
     /// Random values, then 320 MB of repetitive ones, then random ones again.
-    async fn read_at_a_distance(partitions: u32) {
-        let bed = Bed::bare_with("CREATE TABLE t (id serial PRIMARY KEY, v text)").await;
+    async fn read_at_a_distance(bed: Bed, partitions: u32) {
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
+            .await;
         let mut config = bed.config();
         config
             .set("kafka", "partitions", partitions)
@@ -73,11 +74,11 @@ mod long {
 
     #[tokio::test]
     async fn a_distant_consumer_fetches_more_only_while_records_compress_little() {
-        read_at_a_distance(1).await;
+        read_at_a_distance(Bed::new().await.bare(), 1).await;
     }
 
     #[tokio::test]
     async fn distant_merged_lanes_fetch_more_only_while_records_compress_little() {
-        read_at_a_distance(3).await;
+        read_at_a_distance(Bed::new().await, 3).await;
     }
 }

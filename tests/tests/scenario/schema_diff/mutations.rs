@@ -253,7 +253,7 @@ mod long {
     #[tokio::test]
     async fn each_change_of_the_subscriber_is_found_and_undone() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await.bare();
+        let bed = bed(&pg_dump).await.without(&["ddl.mode"]);
         let run = MutationRun::prepare(&bed, &pg_dump).await;
         run.check_commands(false).await;
     }
@@ -261,7 +261,9 @@ mod long {
     #[tokio::test]
     async fn each_change_is_found_and_made_on_the_oldest_version() {
         let pg_dump = Client::find("pg_dump").await;
-        let bed = Bed::on(Stack::own(14, 14).await).await.bare();
+        let bed = Bed::on(Stack::own(14, 14).await)
+            .await
+            .without(&["ddl.mode"]);
         let run = MutationRun::prepare(&bed, &pg_dump).await;
         run.check_commands(true).await;
     }

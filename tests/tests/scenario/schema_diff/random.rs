@@ -111,7 +111,7 @@ mod long {
 
     #[tokio::test]
     async fn many_random_schemas_become_equal() {
-        check(&Bed::new().await.bare(), soak::count(12, 40)).await;
+        check(&Bed::new().await, soak::count(12, 40)).await;
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ mod long {
     use tokio::io::{AsyncBufReadExt, BufReader};
     use tokio::process::Command;
     use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::clients::Client;
     use walbraid_tests::config::Config;
     use walbraid_tests::soak;
     use walbraid_tests::wait::moment;
@@ -17,6 +18,7 @@ mod long {
 
     use crate::ddl::random::long::play_random_ddl;
     use crate::ddl::with_lanes;
+    use crate::schema_diff::create_schema::long::bed;
     use crate::schema_map::SharedSubscriber;
 
     const DECOYS: &str = "
@@ -87,12 +89,12 @@ mod long {
 
     #[tokio::test]
     async fn two_migration_histories_arrive_in_their_own_schemas() {
-        let subscriber = SharedSubscriber::new(DECOYS).await;
+        let subscriber =
+            SharedSubscriber::in_bed(bed(&Client::find("pg_dump").await).await, DECOYS).await;
         let site = subscriber.add_stream(&[("public", "site")]).await;
         let random = subscriber.add_stream(&[("public", "random")]).await;
 
-        let mut config = with_lanes(site.replicating(), "total");
-        config.text("publisher", "keyless_tables", "full");
+        let config = with_lanes(site.replicating(), "total");
         create_schema(&site.bed, &config).await;
         let mut site_pipeline = site.bed.pipeline_with(&config).await;
         let is_done = AtomicBool::new(false);

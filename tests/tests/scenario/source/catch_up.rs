@@ -173,9 +173,10 @@ mod long {
     #[tokio::test]
     async fn a_large_transaction_leaves_a_running_walsender_only_if_that_is_behind() {
         // A replication origin in any database keeps a large transaction on the walsender.
-        let bed = Bed::on(Stack::own(18, 18).await).await.bare();
+        let bed = Bed::on(Stack::own(18, 18).await).await;
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
-        let mut config = bed.config();
+        // So does streaming, because the producer measures a transaction by its Begin message.
+        let mut config = bed.config().without(&["publisher.streaming"]);
         // An early status update could confirm a part of the first transaction.
         config.set("producer", "catch_up_bytes", 1_000_000).set(
             "producer",
@@ -245,7 +246,7 @@ mod long {
 
     #[tokio::test]
     async fn random_histories_are_the_same_in_four_lanes() {
-        compare_sources(Bed::new().await.bare(), 4, false, soak::count(3, 5)).await;
+        compare_sources(Bed::new().await, 4, false, soak::count(3, 5)).await;
     }
 
     #[tokio::test]

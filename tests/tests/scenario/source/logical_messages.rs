@@ -152,7 +152,7 @@ mod long {
 
     #[tokio::test]
     async fn lanes_have_exactly_the_committed_messages_of_a_streamed_transaction() {
-        super::check_savepoints(super::Bed::new().await.bare(), 3).await;
+        super::check_savepoints(super::Bed::new().await, 3).await;
     }
 
     #[tokio::test]

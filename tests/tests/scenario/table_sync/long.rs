@@ -76,7 +76,7 @@ async fn kills_are_also_harmless_with_lanes_in_two_processes() {
 }
 
 async fn kills_under_load(partitions: u32, order: &str) {
-    let bed = Bed::new().await.bare();
+    let bed = Bed::new().await;
     let (publisher, subscriber) = bed.sessions().await;
     bed.both(&format!("{}; {BULK}", bank::SCHEMA)).await;
     bank::open(&publisher).await;
