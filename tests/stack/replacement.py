@@ -17,6 +17,15 @@ from .report import Failure
 
 KEPT_FILES = ("postgresql.conf", "pg_hba.conf", "ca.crt", "server.crt", "server.key")
 
+# The latest minor releases keep a column's version among its options, and the server of an older
+# installation refuses that in a dump. This pg_dump blanks it out, so the archive keeps its offsets.
+FILTERING_PG_DUMP = r"""#!/bin/sh
+"{program}" "$@" || exit
+for word; do case $word in --file=*) perl -0777 -pi -e \
+    's/^ALTER .* SET \(pg_attver=\d+\);|, pg_attver=\d+|pg_attver=\d+, /" " x length $&/gme' \
+    "${{word#--file=}}" ;; esac; done
+"""
+
 
 def run_as_owner(stack: layout.Stack, program: Path, *arguments: object, **variables: str) -> str:
     """Runs a program as the owner of the servers' files, and returns its output."""
@@ -77,6 +86,19 @@ def keep_configuration(stack: layout.Stack, name: str) -> None:
     run_as_owner(stack, Path("/bin/cp"), "-p", *kept, locate_copy(stack, name))
 
 
+def _link_programs(stack: layout.Stack, programs: Path) -> Path:
+    """A folder with the programs, in which pg_dump is `FILTERING_PG_DUMP`."""
+    folder = _workspace(stack) / "bin"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    for program in programs.iterdir():
+        if program.name != "pg_dump":
+            (folder / program.name).symlink_to(program)
+    (folder / "pg_dump").write_text(FILTERING_PG_DUMP.format(program=programs / "pg_dump"))
+    (folder / "pg_dump").chmod(0o755)
+    return folder
+
+
 def run_pg_upgrade(stack: layout.Stack, name: str, major: int) -> None:
     """Stops the server, and prepares an upgraded data directory."""
     old_programs = clients.installation(stack.versions[name])[1]
@@ -90,7 +112,7 @@ def run_pg_upgrade(stack: layout.Stack, name: str, major: int) -> None:
     keep_configuration(stack, name)
     run_as_owner(stack, programs / "pg_upgrade", "--old-bindir", old_programs, "--old-datadir",
                  data, "--new-datadir", copy, "--username", postgres.SUPERUSER, "--link",
-                 "--no-sync")
+                 "--no-sync", "--new-bindir", _link_programs(stack, programs))
 
 
 def upgrade(stack: layout.Stack, name: str, major: int) -> None:

@@ -45,7 +45,7 @@ async fn write_backlog(bed: &Bed, transactions: u32) {
 
 async fn finish(bed: &Bed, mut pipeline: Pipeline) {
     pipeline.start_consumer();
-    pipeline.finish_equal(&bed).await;
+    pipeline.finish_equal(bed).await;
 }
 
 /// Returns the output of `check`.

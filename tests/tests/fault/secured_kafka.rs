@@ -17,7 +17,7 @@ async fn bed() -> Bed {
 
 async fn replicates(bed: &Bed, pipeline: &Pipeline) {
     bed.run_on_publisher(INSERT).await;
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
 }
 
 #[tokio::test]

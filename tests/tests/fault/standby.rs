@@ -10,7 +10,7 @@ const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY)";
 
 async fn replicate_a_row(bed: &Bed, pipeline: &Pipeline) {
     bed.run_on_publisher("INSERT INTO t DEFAULT VALUES").await;
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
 }
 
 #[tokio::test]

@@ -99,7 +99,7 @@ async fn interleaved(bed: &Bed, pipeline: &mut Pipeline) {
     restart_producer(pipeline).await;
     pipeline.restart_consumer().await;
     publisher.run(&format!("COMMIT PREPARED {gid}")).await;
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ async fn stop_producer(bed: &Bed, pipeline: &mut Pipeline) {
 /// Inserts a row, expects both sides to become equal, and stops the stream.
 async fn assert_replicates(bed: &Bed, pipeline: &mut Pipeline) {
     insert(bed).await;
-    pipeline.finish_equal(&bed).await;
+    pipeline.finish_equal(bed).await;
 }
 
 async fn append(topic: &Topic, records: &[OwnedMessage]) {

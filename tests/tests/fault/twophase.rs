@@ -68,7 +68,7 @@ async fn open(bed: &Bed) -> String {
 
 /// Both sides agree, and the store is empty.
 async fn settled(bed: &Bed, pipeline: &Pipeline) {
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
     let subscriber = bed.subscriber().await;
     let empty = "SELECT NOT EXISTS (SELECT FROM walbraid.prepared)
                         AND NOT EXISTS (SELECT FROM walbraid.prepared_pieces)

@@ -93,7 +93,7 @@ pub(crate) async fn check_every_writer(bed: &Bed, cases: &'static [Case]) {
         subscriber.run(EMPTY).await;
         let [command, option] = writer;
         pipeline.succeed(&[command, option, "--yes"]).await;
-        pipeline.catch_up_equal(&bed).await;
+        pipeline.catch_up_equal(bed).await;
     }
     pipeline.succeed(&["verify"]).await;
 }

@@ -126,7 +126,7 @@ mod long {
         first.catch_up().await;
         spare_original(&cluster, &first).await;
         publisher.run("INSERT INTO events VALUES (4)").await;
-        first.catch_up_equal(&bed).await;
+        first.catch_up_equal(bed).await;
         assert!(list_marked(&first).await.is_empty());
         let copies = "SELECT FROM walbraid.table_sync";
         assert!(bed.subscriber().await.rows(copies).await.is_empty());

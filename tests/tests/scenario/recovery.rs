@@ -25,7 +25,7 @@ async fn flowing(bed: &Bed, config: &Config) -> Pipeline {
 
 async fn converges(bed: &Bed, pipeline: &Pipeline) {
     bed.run_on_publisher(CHANGE).await;
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
 }
 
 async fn lose_slot(bed: &Bed, pipeline: &mut Pipeline) {

@@ -49,7 +49,7 @@ async fn resync(pipeline: &Pipeline, table: &str) {
 
 /// Waits for the copies, and checks the result and that no row values are left behind.
 async fn assert_synchronized(bed: &Bed, pipeline: &Pipeline) {
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
     let is_clean = "SELECT NOT EXISTS (TABLE walbraid.parked) AND NOT EXISTS (
                         TABLE walbraid.copy_chunks) AND NOT EXISTS (TABLE walbraid.out_of_sync)";
     assert!(bed.subscriber().await.holds(is_clean).await);

@@ -164,7 +164,7 @@ async fn check(bed: &Bed, pairing: &str) {
             publisher.run(&touch).await;
         }
     }
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
     let rows = MANY.div_ceil(tables.len());
     let multiply = tables.iter().map(|table| table.multiply(rows));
     publisher.run(&multiply.collect::<Vec<_>>().join(";")).await;
@@ -179,7 +179,7 @@ async fn check(bed: &Bed, pairing: &str) {
             .map(|table| change.replace("{t}", &table.name));
         publisher.run(&changes.collect::<String>()).await;
     }
-    pipeline.finish_equal(&bed).await;
+    pipeline.finish_equal(bed).await;
     eprintln!("{pairing} in {:?}", began.elapsed());
 }
 

@@ -54,7 +54,7 @@ async fn waits_for_lane_0(subscriber: &Session, lane: u32, reason: &str) {
 }
 
 async fn finish(bed: &Bed, mut pipeline: Pipeline) {
-    pipeline.finish_equal(&bed).await;
+    pipeline.finish_equal(bed).await;
 }
 
 #[tokio::test]

@@ -124,7 +124,7 @@ async fn stop_processes(bed: &Bed, processes: [Process; 3]) {
 
 async fn replicate_row(bed: &Bed, pipeline: &Pipeline) {
     bed.run_on_publisher("INSERT INTO t DEFAULT VALUES").await;
-    pipeline.catch_up_equal(&bed).await;
+    pipeline.catch_up_equal(bed).await;
 }
 
 /// Runs a command that must succeed, also in its background threads. Returns its output.

@@ -219,7 +219,7 @@ mod long {
                 .count_in_log(event("lanes_claimed"))
         };
         eventually("the producer reconnects", async || claims() > 1).await;
-        pipeline.catch_up_equal(&bed).await;
+        pipeline.catch_up_equal(bed).await;
         assert_no_decoding_on_primary(&rig).await;
 
         pipeline.consumer().expect_in_log("");
