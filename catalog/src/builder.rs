@@ -32,6 +32,9 @@ impl SchemaBuilder {
         mut object: CatalogObject,
     ) {
         object.grants = object.initial_grants();
+        if object.notes.contains_key("partitioned") {
+            (object.notes).insert("oid".to_owned(), address.1.to_string());
+        }
         let place = self.objects.len();
         self.objects.push(object);
         self.places.insert(address, place);

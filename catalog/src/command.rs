@@ -5,8 +5,9 @@
 //! way from there to the publisher's descriptions. What is already done therefore needs no step.
 //! Policies, privileges and comments follow.
 //!
-//! The steps run as the apply role. Code is created only for a trusted owner, and nothing may name
-//! walbraid's own schemas. In a cascade, a trusted owner creates its objects itself.
+//! Structure is changed by the apply role, and code by its owner, in a sandbox. Only an expression
+//! that runs while rows are applied needs a trusted owner. No structure may name walbraid's own
+//! schemas. In a cascade, an owner also creates its structure itself.
 
 mod access;
 mod admission;
@@ -18,14 +19,16 @@ mod owners;
 mod policies;
 mod steps;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote::{identifier, qualified, readable};
+use walbraid_schemas::sql::sandbox::{SANDBOX_SCHEMA_PREFIX, Sandbox};
 
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName};
+pub use self::admission::TRUST_HINT;
 pub use self::label::ObjectLabel;
 use crate::deferred::DeferredStatement;
 use crate::name::{former_name, split_identifier, unquote_table};
@@ -38,7 +41,7 @@ pub struct SubscriberRules {
     pub major: u32,
     /// The unquoted apply role.
     pub role: String,
-    /// The publisher's roles whose code may run as the apply role.
+    /// The roles whose code may run as the apply role, apart from the publisher's superusers.
     pub trusted_roles: Vec<String>,
     /// Its own writes are replicated back, so it has its own ranges of sequence values.
     pub is_two_way: bool,
@@ -46,9 +49,6 @@ pub struct SubscriberRules {
     pub replicates_grants: bool,
     /// The unquoted roles as which the apply role can act, if the subscriber captures its own DDL.
     pub acting_roles: BTreeSet<String>,
-    /// The unquoted owners of the tables that the stream has copied. Their code already runs as the
-    /// apply role, so owning further structure gives them no privilege.
-    pub table_owners: BTreeSet<String>,
 }
 
 /// The consequence of a failed step.
@@ -83,12 +83,20 @@ pub struct CommandStep {
     pub addition: Option<DeferredStatement>,
     /// For a step that drops a column's default or changes its type: the quoted column.
     pub column: Option<String>,
+    /// The quoted table or type, if the step has PostgreSQL check its dependents again.
+    pub rechecked: Option<String>,
+    /// Whether the statement drops something, and could end with CASCADE.
+    pub is_drop: bool,
     /// For a step that creates an index which the publisher built concurrently: that index.
     pub concurrent_index: Option<CatalogObject>,
     /// A query that must return a row, or the step is skipped.
     pub condition: Option<String>,
-    /// The quoted role that runs it, so that the server checks that role's privileges.
+    /// For a statement that can run no code: the quoted role whose privileges the server checks.
     pub role: Option<String>,
+    /// Set if the statements run in a sandbox.
+    pub sandbox: Option<Sandbox>,
+    /// Set if the apply role may run them instead: the SQL that must then follow, if any.
+    pub bypass: Option<String>,
     /// The consequence if it fails.
     pub failure: StepFailure,
 }
@@ -103,9 +111,13 @@ impl CommandStep {
             constraint: None,
             addition: None,
             column: None,
+            rechecked: None,
+            is_drop: false,
             concurrent_index: None,
             condition: None,
             role: None,
+            sandbox: None,
+            bypass: None,
             failure,
         }
     }
@@ -120,6 +132,8 @@ pub struct CommandPlan {
     pub steps: Vec<CommandStep>,
     /// The objects that are not carried, each with the reason.
     pub reports: Vec<(ObjectLabel, String)>,
+    /// Like `reports`, for code that would run as the apply role without being trusted.
+    pub untrusted_reports: Vec<(ObjectLabel, String)>,
     /// Like `reports`, for what a comparison of the schemas does not show.
     pub uncompared_reports: Vec<(String, String)>,
     /// The tables whose existing rows have unknown values afterwards.
@@ -142,6 +156,8 @@ pub struct CommandPlanner<'a> {
     change: &'a SchemaChange,
     rules: &'a SubscriberRules,
     merged_tables: &'a [TableName],
+    /// For each called function that leads to an untrusted owner's code: that owner.
+    untrusted_calls: BTreeMap<String, String>,
 }
 
 impl<'a> CommandPlanner<'a> {
@@ -151,6 +167,7 @@ impl<'a> CommandPlanner<'a> {
             change,
             rules,
             merged_tables: &[],
+            untrusted_calls: BTreeMap::new(),
         }
     }
 
@@ -158,6 +175,26 @@ impl<'a> CommandPlanner<'a> {
     pub fn with_merged_tables(mut self, tables: &'a [TableName]) -> Self {
         self.merged_tables = tables;
         self
+    }
+
+    /// The functions that trusted owners' tables and domains call.
+    pub fn list_trusted_calls(&self) -> BTreeSet<&'a String> {
+        let trusted = self.subjects().filter(|one| self.trusts(one));
+        let with_rows = trusted.filter(|one| admission::has_row_code(one));
+        let described = with_rows.flat_map(|subject| &subject.objects);
+        described.flat_map(|one| &one.calls).collect()
+    }
+
+    /// Notes that one of those functions leads to the code of an untrusted `owner`.
+    pub fn distrust_call(&mut self, function: &str, owner: String) {
+        self.untrusted_calls.insert(function.to_owned(), owner);
+    }
+
+    /// The views and routines that the command defines, and whose owners are not trusted.
+    pub fn list_untrusted_code(&self) -> Vec<&'a ChangeSubject> {
+        let is_code = |one: &ChangeSubject| !admission::has_row_code(one);
+        let present = self.subjects().filter(|one| !one.is_dropped());
+        Vec::from_iter(present.filter(|one| is_code(one) && !self.trusts(one)))
     }
 
     /// The quoted tables, other than the subjects, that the subscriber's description must include.
@@ -174,12 +211,6 @@ impl<'a> CommandPlanner<'a> {
 
     fn subjects(&self) -> impl Iterator<Item = &'a ChangeSubject> + use<'a> {
         self.change.subjects.iter().filter(|one| is_carried(one))
-    }
-
-    /// Whether an object of this kind gets the subject's owner on the subscriber.
-    fn assigns_owner(&self, subject: &ChangeSubject, kind: ObjectKind) -> bool {
-        self.trusts(subject)
-            || !admission::is_code(kind) && self.rules.table_owners.contains(&subject.owner)
     }
 
     fn trusts(&self, subject: &ChangeSubject) -> bool {
@@ -242,6 +273,7 @@ fn is_own_schema(name: &str) -> bool {
         "information_schema",
     ]
     .contains(&name)
+        || name.starts_with(SANDBOX_SCHEMA_PREFIX)
 }
 
 /// The subject as SQL writes it after its keyword, under this schema and name.

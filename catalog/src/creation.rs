@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use walbraid_schemas::inventory::TableName;
 
 use crate::deferred::DeferredStatement;
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, OPERATORS, ObjectId, ObjectKind};
 use crate::plan::grants::REVOKED_FROM_OWNER;
 use crate::plan::{MigrationPlan, MigrationStep, StepTiming, statements};
 use crate::scope::{SchemaScope, owning_column};
@@ -61,16 +61,23 @@ pub struct CreationBatch {
 }
 
 impl CatalogSchema {
-    /// Whether the object is a secondary index, or the key of one of the tables `late_keys`.
+    /// Whether the object is a secondary index, or the key of one of the tables `late_keys`. From
+    /// PostgreSQL 17, the functions in an index build find no name without a schema. So an index
+    /// that calls one is created while its table is empty, and so is one that needs a search path.
     pub fn is_built_after_load(
         &self,
         object: &CatalogObject,
         late_keys: &BTreeSet<TableName>,
     ) -> bool {
         let table = || self.get(object.parent.as_ref()?)?.table_name();
+        let is_routine = |id: &ObjectId| id.kind == ObjectKind::Routine;
         match object.note("index") {
             "key" => table().is_some_and(|table| late_keys.contains(&table)),
-            kind => kind == "secondary",
+            kind => {
+                kind == "secondary"
+                    && object.fact(OPERATORS).is_none()
+                    && !object.needs.iter().any(is_routine)
+            }
         }
     }
 }
@@ -100,7 +107,9 @@ impl TableCreation {
         let mut batch = CreationBatch::default();
         for step in MigrationPlan::new(&wanted, &present, false).steps {
             if !(self.defers && self.defer_step(&step, &mut batch)) {
-                batch.statements.push((step.object.to_string(), step.sql));
+                batch
+                    .statements
+                    .push((step.object.to_string(), step.confine()));
             }
         }
         for object in objects().filter(|one| present.get(&one.id).is_none()) {

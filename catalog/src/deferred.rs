@@ -10,7 +10,7 @@ use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sql::quote::{identifier, qualified};
 
-use crate::name::{find_qualified, former_name, unquote_table};
+use crate::name::{former_name, list_names, unquote_table};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::{MigrationStep, StepAction};
 
@@ -38,7 +38,7 @@ pub struct DeferredStatement {
 impl DeferredStatement {
     /// The statement of a step that was planned from `source`.
     pub fn new(step: &MigrationStep, source: &CatalogSchema) -> Self {
-        let mut statement = Self::unrelated(step.sql.clone());
+        let mut statement = Self::unrelated(step.confine());
         let Some(object) = source.get(&step.object) else {
             return statement;
         };
@@ -230,12 +230,6 @@ impl IndexBuild {
             (one.part.as_ref()).is_none_or(|part| one.kind == "INDEX" && *part == self.index.name)
         })
     }
-}
-
-/// The schema-qualified names in `sql`.
-fn list_names(sql: &str) -> BTreeSet<TableName> {
-    let names = std::iter::successors(find_qualified(sql), |(_, rest)| find_qualified(rest));
-    names.map(|(name, _)| name).collect()
 }
 
 /// Whether the subject was one of `names`, or the schema of one.

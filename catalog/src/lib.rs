@@ -12,7 +12,6 @@ mod creation;
 mod deferred;
 mod difference;
 mod local;
-mod mentions;
 mod name;
 mod object;
 mod owners;
@@ -28,15 +27,14 @@ mod translation;
 pub use builder::{CatalogAddress, SchemaBuilder};
 pub use command::{AccessHolder, AccessHolders, AccessPlanner, HolderName, ObjectLabel};
 pub use command::{
-    CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, label_subject,
-    omit_tables,
+    CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, TRUST_HINT,
+    label_subject, omit_tables,
 };
 pub use constants::{ConstantType, parse_labels, replace_constants};
 pub use creation::{CreationBatch, TableCreation};
 pub use deferred::{DeferredStatement, IndexBuild};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use local::LocalRules;
-pub use mentions::expand_mentions;
 pub use name::former_name;
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 pub use owners::{OwnerRules, OwnerSubstitutions, UnassignableRole};

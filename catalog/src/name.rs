@@ -1,5 +1,7 @@
 //! Reads the names that PostgreSQL prints, such as `"Shop".orders`, and those that DDL replaced.
 
+use std::collections::BTreeSet;
+
 use walbraid_schemas::ddl::ChangeSubject;
 use walbraid_schemas::inventory::TableName;
 
@@ -52,6 +54,12 @@ pub(crate) fn find_qualified(mut text: &str) -> Option<(TableName, &str)> {
             text = &text[text.chars().next()?.len_utf8()..];
         }
     }
+}
+
+/// The schema-qualified names in `sql`.
+pub(crate) fn list_names(sql: &str) -> BTreeSet<TableName> {
+    let names = std::iter::successors(find_qualified(sql), |(_, rest)| find_qualified(rest));
+    names.map(|(name, _)| name).collect()
 }
 
 /// The schema and name in an object's name. For a column or constraint, these are its table's.

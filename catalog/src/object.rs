@@ -8,6 +8,9 @@ use walbraid_schemas::inventory::TableName;
 /// The name of the fact that holds the order of a table's columns.
 pub(crate) const COLUMN_ORDER: &str = "column order";
 
+/// The name of the fact that lists the `=` operators which an object uses and that are not built in.
+pub(crate) const OPERATORS: &str = "operators";
+
 /// The facts that PostgreSQL prints from a stored expression.
 pub(crate) const EXPRESSION_FACTS: [&str; 5] = [
     "definition",
@@ -99,6 +102,15 @@ impl ObjectKind {
         (Self::Statistics, "statistics", "STATISTICS"),
         (Self::DefaultPrivileges, "default privileges", ""),
     ];
+
+    /// Whether an object of this kind is code, rather than structure that rows need.
+    pub fn is_code(self) -> bool {
+        use ObjectKind::{Extension, MaterializedView, Policy, Routine, Trigger, View};
+        matches!(
+            self,
+            Extension | MaterializedView | Policy | Routine | Trigger | View
+        )
+    }
 
     /// The stable name.
     pub fn name(self) -> &'static str {
@@ -213,15 +225,6 @@ impl CatalogObject {
     /// The value of a note, or an empty string.
     pub fn note(&self, name: &str) -> &str {
         self.notes.get(name).map_or("", String::as_str)
-    }
-
-    /// For an extension whose owner is no superuser: `create`, run as that role. No statement
-    /// changes an extension's owner, so callers try this first.
-    pub fn create_as_owner_sql(&self, create: &str) -> Option<String> {
-        let owner = self.notes.get("creator")?;
-        Some(format!(
-            "SET LOCAL ROLE {owner}; {create}; SET LOCAL role TO DEFAULT"
-        ))
     }
 
     /// Whether both have the same definition, whatever their owners and comments are.

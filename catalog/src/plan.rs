@@ -7,6 +7,7 @@
 //! A statement on a partitioned table also changes its partitions, and default privileges change
 //! new objects. A caller that needs an exact result describes the target and plans again.
 
+pub(crate) mod confinement;
 mod existing_rows;
 pub(crate) mod grants;
 mod planner;
@@ -15,6 +16,8 @@ mod selection;
 pub(crate) mod statements;
 
 use std::collections::BTreeSet;
+
+use walbraid_schemas::sql::sandbox::Sandbox;
 
 use crate::object::{CatalogSchema, ObjectId};
 
@@ -87,6 +90,15 @@ pub struct MigrationStep {
     pub copy: Option<CopyNeed>,
     /// If the values cannot be cast: the statement that works once the table is empty.
     pub on_empty_table: Option<String>,
+    /// Set if reading the SQL can run a role's code, or depends on the search path.
+    pub sandbox: Option<Sandbox>,
+}
+
+impl MigrationStep {
+    /// The SQL to run, in its sandbox if it has one.
+    pub fn confine(&self) -> String {
+        (self.sandbox.as_ref()).map_or_else(|| self.sql.clone(), |one| one.wrap(&self.sql))
+    }
 }
 
 /// The statements that make the target like the source.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::object::{CatalogObject, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, EXPRESSION_FACTS, OPERATORS, ObjectId, ObjectKind};
 
 /// The query that consists of these branches.
 macro_rules! join_branches {
@@ -11,6 +11,7 @@ macro_rules! join_branches {
             include_str!("query/common.sql"),
             include_str!(concat!("query/", $first, ".sql")),
             $("UNION ALL\n", include_str!(concat!("query/", $next, ".sql")),)*
+            include_str!("query/operators.sql"),
         )
     };
 }
@@ -101,6 +102,10 @@ impl CatalogObject {
         // The captures of 0.3.0 to 0.7.0 have stored some facts as notes with a plus sign.
         let stored = object.notes.extract_if(.., |name, _| name.starts_with('+'));
         (object.facts).extend(stored.map(|(name, value)| (name[1..].to_owned(), value)));
+        // The query has this fact only below an invalid index, which needs a statement to attach it.
+        if let Some(parent) = object.notes.get("parent index") {
+            (object.facts).insert("attached to".to_owned(), parent.clone());
+        }
         unquote_json(&mut object);
         Some(object)
     }
@@ -116,6 +121,14 @@ impl CatalogObject {
                     self.facts.insert(name.to_owned(), value.to_owned());
                 }
             }
+        }
+        // Captures before 0.8.0 do not describe the operators.
+        if let Some(old) = old
+            && let Some(operators) = old.fact(OPERATORS)
+            && (EXPRESSION_FACTS.iter()).all(|fact| old.fact(fact) == self.fact(fact))
+        {
+            let fact = self.facts.entry(OPERATORS.to_owned());
+            fact.or_insert_with(|| operators.to_owned());
         }
         let is_partitioned = self.facts.contains_key("partition key");
         self.facts.retain(|fact, _| match fact.as_str() {

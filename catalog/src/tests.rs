@@ -122,8 +122,9 @@ fn a_failed_drop_stops_the_stream_only_if_rows_or_access_depend_on_it() {
         (
             json!({ "kind": "TRIGGER", "part": "x" }),
             ReportIfPresent,
-            owner,
+            None,
         ),
+        (json!({ "kind": "VIEW" }), ReportIfPresent, owner),
         (json!({ "kind": "TABLE", "is_implied": true }), Ignore, None),
     ] {
         let change = read_change(json!({ "drops": [&dropped] }));

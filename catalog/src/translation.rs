@@ -265,7 +265,7 @@ fn find_form(kind: ObjectKind, key: &str, is_fact: bool) -> Option<TextForm> {
             TextForm::TYPES
         }
         "clause" | "granted as" => TextForm::OWN_NAME,
-        "range" => any,
+        "operators" | "range" => any,
         "agginitval" | "aggminitval" | "comment" | "dictinitoption" | "ftoptions" | "ftserver"
         | "owner" | "srvfdw" | "srvtype" | "srvversion" | "typdefault" => return None,
         // These are named after the columns of many catalogs.
@@ -284,6 +284,6 @@ fn find_form(kind: ObjectKind, key: &str, is_fact: bool) -> Option<TextForm> {
 fn is_json(key: &str) -> bool {
     matches!(
         key,
-        "arguments" | "attributes" | "expressions" | "inherits" | "parents"
+        "arguments" | "attributes" | "expressions" | "inherits" | "operators" | "parents"
     )
 }

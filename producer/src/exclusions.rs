@@ -84,6 +84,12 @@ impl StreamExclusions {
         self.configured.has_patterns()
     }
 
+    /// Whether `publisher.exclude_tables` matches this name.
+    pub fn excludes_table(&self, schema: &str, name: &str) -> bool {
+        self.configured
+            .excludes_table(&TableName::new(schema, name))
+    }
+
     /// The texts of those patterns.
     pub fn list_patterns(&self) -> Vec<String> {
         let ExclusionRules {

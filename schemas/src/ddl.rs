@@ -297,6 +297,9 @@ pub struct CommandReport {
     /// The change does describe the effect. The report is for releases that cannot apply that.
     #[serde(skip_serializing_if = "is_default")]
     pub is_described: bool,
+    /// The command is a REFRESH that has left its materialized view unpopulated.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_unpopulated: bool,
     /// Why it is not carried, if that is not because of its kind.
     #[serde(skip_serializing_if = "is_default")]
     pub reason: Option<String>,

@@ -76,7 +76,8 @@ impl ExclusionRules {
         !(self.tables.is_empty() && self.columns.is_empty())
     }
 
-    fn excludes_table(&self, table: &TableName) -> bool {
+    /// Whether `publisher.exclude_tables` matches this name.
+    pub fn excludes_table(&self, table: &TableName) -> bool {
         let mut patterns = self.tables.iter();
         patterns.any(|one| one.matches_table(&table.schema, &table.name))
     }

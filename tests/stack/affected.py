@@ -78,7 +78,7 @@ NAMES = {
         "source/partition_roots source/unreplicated_rows standby/commands fault:connections "
         "fault:failover_slot fault:topic cli:agreement",
     "catalog": "ddl.rs ddl/access.rs ddl/capture/drift/pieces ddl/publications ddl/renames "
-               "ddl/trust schema_diff table_sync/first_copy",
+               "ddl/code ddl/trust schema_diff table_sync/first_copy",
     "cli": "commands cutover/unfinished_switch init/first_steps init/installation "
            "tutorials/terminal upgrade:interface",
     "consumer": "consumer:",
@@ -106,6 +106,7 @@ NAMES = {
     "pipeline": "apply/pipeline lanes/members recovery/on_error",
     "prepared": "fault:twophase",
     "registry": "log/schemas fault:hosted_registry fault:registry",
+    "sandbox row_code local_views materialized_views": "ddl/code ddl/readers ddl/trust",
     "schemas/*table": "apply/names apply/tables apply/values log/schemas",
     "schemas/*text": "apply/names commands/reports table_sync/invalid_text",
     "script": "init teardown/leaving",

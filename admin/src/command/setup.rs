@@ -105,6 +105,7 @@ pub async fn set_up_stream(
         Box::pin(refuse_sealed_export(config)).await?;
     }
     let publisher = session::publisher(config, "walbraid setup").await?;
+    Box::pin(before::refuse_untrusted_code(config, options, &publisher)).await?;
     let creation = publishing::create_missing(config, options, &publisher, operator);
     let has_published = Box::pin(creation).await?;
     let outcome = Box::pin(set_up(config, options, &publisher, has_published, operator)).await;
@@ -115,12 +116,6 @@ pub async fn set_up_stream(
         stop
     })?;
     Box::pin(exclusions::record_names(config, &publisher)).await?;
-    if has_published || config.given.is_derived("publisher.publication") {
-        Box::pin(publishing::warn_of_untrusted_owners(
-            config, &publisher, operator,
-        ))
-        .await?;
-    }
     // The stream is set up, whether or not its protection can be assessed.
     let protection = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await;
     if let Ok(Some(protection)) = protection {

@@ -2,5 +2,7 @@
 
 pub(crate) mod catch_up;
 pub mod pending;
+pub(crate) mod refreshes;
 pub mod reports;
+pub(crate) mod row_code;
 pub(crate) mod running;

@@ -12,7 +12,7 @@ mod privileges;
 use std::collections::BTreeSet;
 
 use walbraid_schemas::ddl::{
-    AccessChange, AccessRules, ChangeSubject, ObjectPart, PublicationMove, RuleChange,
+    AccessChange, AccessRules, ChangeSubject, ObjectPart, PublicationMove,
 };
 use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
@@ -37,12 +37,9 @@ pub struct RestrictionStep {
 #[derive(Debug)]
 pub struct AccessPlanner<'a> {
     command: &'a CommandPlanner<'a>,
-    /// The change's entries, followed by one without privileges for each closed object.
-    entries: Vec<AccessChange>,
+    entries: Vec<&'a AccessChange>,
     /// The holders as they were before the command.
     before: AccessHolders,
-    /// The OIDs of the views and routines that the publisher's roles must not use.
-    closed: BTreeSet<u32>,
 }
 
 /// One entry's rules, with their holder on the subscriber.
@@ -64,9 +61,8 @@ impl<'a> AccessPlanner<'a> {
         let entries = entries.filter(|one| is_carried(&one.subject));
         Self {
             command,
-            entries: entries.cloned().collect(),
+            entries: entries.collect(),
             before: AccessHolders::new(),
-            closed: BTreeSet::new(),
         }
     }
 
@@ -94,23 +90,18 @@ impl<'a> AccessPlanner<'a> {
         names
     }
 
-    /// Whether the command changes a view or routine.
-    pub fn has_code(&self) -> bool {
-        self.list_code().next().is_some()
-    }
-
     fn list_code(&self) -> impl Iterator<Item = &'a ChangeSubject> + use<'a> {
         let is_code = |kind: &str| matches!(kind, "VIEW" | "MATERIALIZED VIEW" | "ROUTINE");
         (self.command.subjects()).filter(move |one| is_code(&one.kind))
     }
 
     /// The views and routines that the command has left different from the publisher's, each with
-    /// its label and OID. `is_refused` says whether the object with this label was only reported.
+    /// its label and address. `is_refused` says whether the object with this label was only reported.
     pub fn find_stale(
         &self,
         holders: &AccessHolders,
         is_refused: impl Fn(&str) -> bool,
-    ) -> Vec<(ObjectLabel, u32)> {
+    ) -> Vec<(ObjectLabel, CatalogAddress)> {
         let mut stale = Vec::new();
         for subject in self.list_code() {
             let name = HolderName::new(subject, None);
@@ -127,11 +118,15 @@ impl<'a> AccessPlanner<'a> {
             let was_so = (self.before.values()).any(|one| {
                 one.address == holder.address && one.runs_as_owner && !self.changes_owner(subject)
             });
+            // Only the subscriber's own objects still use a function that could not be dropped.
+            if subject.is_dropped() && subject.kind == "ROUTINE" && !holder.runs_as_owner {
+                continue;
+            }
             if is_refused(&label.text)
                 || described.is_some_and(|one| is_refused(&one.id.to_string()))
                 || has_other_privileges(subject, holder) && !was_so
             {
-                stale.push((label, holder.address.1));
+                stale.push((label, holder.address));
             }
         }
         stale
@@ -144,28 +139,6 @@ impl<'a> AccessPlanner<'a> {
             .filter(|one| one.subject.is_same(subject));
         let mut rules = entries.flat_map(|one| &one.rules);
         rules.any(|one| (one.former.as_ref()).is_some_and(|former| former.owner != one.now.owner))
-    }
-
-    /// Takes all privileges of the publisher's roles on a view or routine, and on these columns.
-    pub fn close(&mut self, oid: u32, subject: ChangeSubject, columns: Vec<String>) {
-        self.closed.insert(oid);
-        let kind = "COLUMN".to_owned();
-        let columns = columns.into_iter().map(|name| {
-            let kind = kind.clone();
-            Some(ObjectPart { kind, name })
-        });
-        let mut entry = AccessChange {
-            subject,
-            ..AccessChange::default()
-        };
-        for part in columns.chain([None]) {
-            let rules = RuleChange {
-                part,
-                ..RuleChange::default()
-            };
-            entry.rules.push(rules);
-        }
-        self.entries.push(entry);
     }
 
     fn is_created(&self, address: CatalogAddress) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription};
-use walbraid_schemas::sql::quote::literal;
+use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::{CommandPlan, CommandPlanner, is_own_schema, label_subject};
@@ -11,13 +11,13 @@ use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::statements;
 use crate::translation::TranslationDoubt;
 
-/// Whether the object is code, which would run with the privileges of the apply role or a reader.
-pub(super) fn is_code(kind: ObjectKind) -> bool {
-    use ObjectKind::{Extension, MaterializedView, Policy, Routine, Trigger, View};
-    matches!(
-        kind,
-        Extension | MaterializedView | Policy | Routine | Trigger | View
-    )
+/// The remedy for code that would run as the apply role.
+pub const TRUST_HINT: &str = "If the owner may do whatever the role in subscriber.url can, add it \
+    to \"ddl.trusted_roles\", and restart the consumer. See `walbraid help schema-changes`.";
+
+/// Whether the subject's expressions, apart from policies, run while rows are applied.
+pub(super) fn has_row_code(subject: &ChangeSubject) -> bool {
+    !matches!(&*subject.kind, "VIEW" | "MATERIALIZED VIEW" | "ROUTINE")
 }
 
 /// Whether rows cannot be replicated without an object of this kind.
@@ -34,7 +34,7 @@ impl CommandPlanner<'_> {
         (description, new): (&ObjectDescription, &CatalogObject),
         plan: &mut CommandPlan,
     ) -> Result<bool, Stop> {
-        let (id, owner) = (&new.id, &subject.owner);
+        let id = &new.id;
         let mut names = new.facts.values().flat_map(|fact| {
             let qualifiers = fact.split("\".").filter_map(|one| one.rsplit_once('"'));
             qualifiers.take(fact.matches("\".").count())
@@ -49,17 +49,17 @@ impl CommandPlanner<'_> {
             plan.report(id, doubt.to_string());
             return Ok(false);
         }
-        let reason = match description.calls.as_slice() {
-            _ if !is_code(new.kind()) && names.any(is_own) => {
-                "it refers to a schema of walbraid".to_owned()
-            }
-            _ if self.trusts(subject) => return Ok(true),
-            [] if !is_code(new.kind()) => return Ok(true),
-            [] => format!("its owner {owner} is not in ddl.trusted_roles"),
-            calls => format!(
-                "it calls {}, and its owner {owner} is not in ddl.trusted_roles",
-                calls.join(", ")
+        if new.kind().is_code() || !has_row_code(subject) {
+            return Ok(true);
+        }
+        let untrusted = self.find_untrusted_owner(subject, &description.calls);
+        let reason = match untrusted {
+            _ if names.any(is_own) => "it refers to a schema of walbraid".to_owned(),
+            Some(owner) => format!(
+                "it calls {}, and role {owner} is not in ddl.trusted_roles",
+                description.calls.join(", ")
             ),
+            None => return Ok(true),
         };
         if stops_stream(new.kind()) {
             let message = format!("{id} is not replicated, because {reason}");
@@ -68,26 +68,69 @@ impl CommandPlanner<'_> {
             if let Some(sql) = show_definition(subject, new) {
                 detail += &format!(" It is defined as: {sql};");
             }
-            return Err(Stop::new(StopKind::SubscriberShape, message)
-                .detail(detail)
-                .hint(
-                    "Make the change on the subscriber yourself, or add the owner to \
-                     \"ddl.trusted_roles\".",
-                ));
+            let stop = Stop::new(StopKind::SubscriberShape, message).detail(detail);
+            return Err(stop.hint(TRUST_HINT));
         }
-        plan.report(id, reason);
+        match untrusted {
+            Some(_) => plan.untrusted_reports.push((id.into(), reason)),
+            None => plan.report(id, reason),
+        }
         Ok(false)
     }
 
-    /// Whether `old`, which has the name of the new object, may stand for it.
-    pub(super) fn adopts(
+    /// The untrusted role that decides what these calls of the subject do, if there is one.
+    fn find_untrusted_owner<'b>(
+        &'b self,
+        subject: &'b ChangeSubject,
+        calls: &[String],
+    ) -> Option<&'b String> {
+        calls.first()?;
+        // The subscriber may not have the routines that come with the command yet.
+        let mut routines = self.subjects().filter(|one| one.kind == "ROUTINE");
+        let untrusted = Some(subject).filter(|one| !self.trusts(one));
+        let untrusted = untrusted.or_else(|| routines.find(|one| !self.trusts(one)));
+        (untrusted.map(|one| &one.owner))
+            .or_else(|| calls.iter().find_map(|name| self.untrusted_calls.get(name)))
+    }
+
+    /// Whether the subscriber's view or routine `old` may be changed for the subject. One that
+    /// belongs to a third role is that role's own, and its users must not get the subject's code.
+    pub(super) fn may_replace(
+        &self,
+        subject: &ChangeSubject,
+        new: &CatalogObject,
+        old: &CatalogObject,
+    ) -> Result<bool, Stop> {
+        let entries = self.change.list_access().iter();
+        let own = entries.filter(|one| one.subject.is_same(subject));
+        let mut former = own.flat_map(|one| &one.rules).flat_map(|one| &one.former);
+        if has_row_code(subject)
+            || new.parent.is_some()
+            || self.trusts(subject)
+            || new.owner() == old.owner()
+            || former.any(|rules| identifier(&rules.owner) == old.owner())
+        {
+            return Ok(true);
+        } else if subject.is_needed && new.is_defined_as(old) {
+            return Ok(false);
+        }
+        let (name, owner) = (statements::reference(old), new.owner());
+        let hint = format!(
+            "If it is the publisher's, run `ALTER {name} OWNER TO {owner}` on the subscriber. \
+             Otherwise rename or drop the subscriber's own."
+        );
+        Err(occupied(subject, &format!("belongs to role {}", old.owner())).hint(hint))
+    }
+
+    /// Fails unless `old`, which has the name of the new object, may stand for it.
+    pub(super) fn adopt(
         &self,
         subject: &ChangeSubject,
         described: &[(&ObjectDescription, CatalogObject)],
         (new, old): (&CatalogObject, &CatalogObject),
         target: &CatalogSchema,
         plan: &mut CommandPlan,
-    ) -> Result<bool, Stop> {
+    ) -> Result<(), Stop> {
         let differs = |fact: &str| new.fact(fact) != old.fact(fact);
         let is_other = match new.kind() {
             ObjectKind::Table => {
@@ -111,13 +154,10 @@ impl CommandPlanner<'_> {
                 .into_iter()
                 .any(differs),
         };
-        if is_other && is_code(new.kind()) {
-            let reason = "the subscriber has another one of that name".to_owned();
-            plan.report(&new.id, reason);
-        } else if is_other {
+        if is_other {
             return Err(occupied(subject, "has another definition"));
         }
-        Ok(!is_other)
+        Ok(())
     }
 }
 
@@ -159,7 +199,7 @@ fn column_types<'a>(
         .collect()
 }
 
-fn occupied(subject: &ChangeSubject, state: &str) -> Stop {
+pub(super) fn occupied(subject: &ChangeSubject, state: &str) -> Stop {
     let object = label_subject(subject);
     let message = format!("cannot create {object}: the subscriber has one, which {state}");
     let exclusion = match subject.is_table() {

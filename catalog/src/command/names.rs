@@ -1,12 +1,15 @@
 //! The drops and renames of a command. They need no description of the subscriber.
 
+use walbraid_schemas::Stop;
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDrop, ObjectRename, PublicationMove};
 use walbraid_schemas::sql::quote::{identifier, literal, qualified};
 
+use super::admission::{has_row_code, occupied};
 use super::{CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, reference};
+use crate::name::former_name;
 
-/// Kinds that any owner's command creates on the subscriber. A policy may be a substitute there.
-const STRUCTURE: [&str; 16] = [
+/// Kinds that the apply role drops and renames for any owner. A policy may be a substitute.
+const STRUCTURE: [&str; 17] = [
     "ATTRIBUTE",
     "COLLATION",
     "COLUMN",
@@ -20,6 +23,7 @@ const STRUCTURE: [&str; 16] = [
     "SEQUENCE",
     "STATISTICS",
     "TABLE",
+    "TRIGGER",
     "TYPE",
     "UNIQUE",
     "VALUE",
@@ -42,12 +46,53 @@ impl CommandPlanner<'_> {
         drops.sort_by_key(|(is_implied, step)| *is_implied && step.table.is_some());
         renames.sort_by_key(|(is_implied, _)| *is_implied);
         let (mut steps, retyping) = self.plan_untyping();
+        let (adoptions, guards) = self.plan_adoptions();
+        steps.extend(adoptions);
         steps.extend(drops.into_iter().chain(renames).map(|(_, step)| step));
         steps.extend(retyping);
         CommandPlan {
+            guards,
             steps,
             ..CommandPlan::default()
         }
+    }
+
+    /// An untrusted owner changes only its own views and routines. It first gets those that belong
+    /// to the apply role, as after a restore without owners. Also returns the guards that keep a
+    /// rename from passing for done because the subscriber has another object of the new name.
+    fn plan_adoptions(&self) -> (Vec<CommandStep>, Vec<(String, Stop)>) {
+        let (mut steps, mut guards) = (Vec::new(), Vec::new());
+        for subject in self.subjects() {
+            if has_row_code(subject) || subject.is_new || subject.is_needed || self.trusts(subject)
+            {
+                continue;
+            }
+            // The arguments of a dropped routine are only in its identity.
+            let identity = subject.drops.iter().find_map(|one| one.identity.clone());
+            let present = reference(subject, &subject.schema, &subject.name);
+            let former = former_name(subject).map(|one| reference(subject, &one.schema, &one.name));
+            let select_owner = |name: &str| match subject.kind.as_str() {
+                "ROUTINE" => format!(
+                    "SELECT FROM pg_proc WHERE oid = to_regprocedure({}) AND pg_get_userbyid(proowner)",
+                    literal(name)
+                ),
+                _ => format!(
+                    "SELECT FROM pg_class WHERE oid = to_regclass({}) AND pg_get_userbyid(relowner)",
+                    literal(name)
+                ),
+            };
+            if former.is_some() {
+                let select = format!("{} <> {}", select_owner(&present), literal(&subject.owner));
+                guards.push((select, occupied(subject, "belongs to another role")));
+            }
+            let name = (identity.filter(|_| subject.is_dropped()).or(former)).unwrap_or(present);
+            let (kind, owner) = (&subject.kind, identifier(&subject.owner));
+            let sql = format!("ALTER {kind} {name} OWNER TO {owner}");
+            let mut step = CommandStep::new(subject, sql, StepFailure::Ignore);
+            step.condition = Some(format!("{} = current_user", select_owner(&name)));
+            steps.push(step);
+        }
+        (steps, guards)
     }
 
     /// A typed table leaves its type while that changes, so no statement needs CASCADE. Returns the
@@ -96,6 +141,7 @@ impl CommandPlanner<'_> {
             _ => StepFailure::ReportIfPresent,
         };
         let mut step = CommandStep::new(ObjectLabel::of_part(subject, kind, part), sql, failure);
+        step.is_drop = kind != "DEFAULT";
         step.table = holds_rows.then(|| subject.table_name());
         step.condition = part.and_then(|part| owns_part(subject, kind, part));
         let is_carried = part.is_some() || dropped.identity.is_none();
@@ -139,7 +185,7 @@ impl CommandPlanner<'_> {
         let failure = match kind {
             // The constraint is created with its own index instead.
             "PRIMARY KEY" | "UNIQUE" => StepFailure::Ignore,
-            _ if is_structure && kind != "INDEX" => StepFailure::StopIfPresent,
+            _ if is_structure && !matches!(kind, "INDEX" | "TRIGGER") => StepFailure::StopIfPresent,
             _ => StepFailure::ReportIfPresent,
         };
         let part = renamed.schema.is_none().then_some(renamed.from.as_str());
@@ -172,7 +218,7 @@ impl CommandPlanner<'_> {
             .any(|one| one.moves == Some(PublicationMove::Joins))
     }
 
-    /// The subscriber's namesake of an object that was not carried may be someone else's.
+    /// The subscriber's namesake of a view, routine or rarer object may be someone else's.
     fn acting_role(&self, subject: &ChangeSubject, is_carried: bool) -> Option<String> {
         (!is_carried && !self.trusts(subject)).then(|| identifier(&subject.owner))
     }

@@ -12,8 +12,11 @@ use walbraid_schemas::sql::quote::{identifier, literal};
 use super::{
     CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, split_identifier, whole_id,
 };
-use crate::object::{CatalogObject, CatalogSchema, EXPRESSION_FACTS, ObjectId, ObjectKind};
-use crate::plan::statements;
+use crate::object::{
+    CatalogObject, CatalogSchema, EXPRESSION_FACTS, OPERATORS, ObjectId, ObjectKind,
+};
+use crate::plan::confinement::choose_sandbox;
+use crate::plan::{StepAction, statements};
 use crate::translation::NOT_EVALUATED;
 
 type DescribedObjects<'a> = Vec<(&'a ObjectDescription, CatalogObject)>;
@@ -69,11 +72,10 @@ impl<'a> SchemaOverlay<'a> {
         match (whole, self.target.get(&id)) {
             (Some(new), Some(old)) if subject.is_new && !is_provisional => {
                 let (planner, plan) = (self.planner, &mut self.plan);
-                if planner.keeps_merged(subject, &described, (new, old), &self.target)?
-                    || !planner.adopts(subject, &described, (new, old), &self.target, plan)?
-                {
+                if planner.keeps_merged(subject, &described, (new, old), &self.target)? {
                     return Ok(());
                 }
+                planner.adopt(subject, &described, (new, old), &self.target, plan)?;
             }
             (_, Some(_)) => {}
             (Some(_), None) if is_complete || !subject.is_table() => {}
@@ -86,6 +88,7 @@ impl<'a> SchemaOverlay<'a> {
             }
             for (_, object) in &mut described {
                 object.notes.remove("inherited");
+                object.facts.remove("attached to");
                 object.facts.remove("partition of");
                 object.facts.remove("partition bound");
             }
@@ -133,8 +136,13 @@ impl<'a> SchemaOverlay<'a> {
             _ => old.is_some(),
         };
         if is_needed && stays {
-            self.attach_sequence(subject, &new, old.as_ref());
+            self.attach_sequence(&new, old.as_ref());
             return Ok(true);
+        }
+        if let Some(old) = &old
+            && !self.planner.may_replace(subject, &new, old)?
+        {
+            return Ok(false);
         }
         if new.kind() == ObjectKind::Column {
             for kind in [ObjectKind::Default, ObjectKind::Identity] {
@@ -161,7 +169,7 @@ impl<'a> SchemaOverlay<'a> {
         {
             return Ok(false);
         }
-        self.keep_local_facts(subject, &mut new, old.as_ref());
+        self.keep_local_facts(&mut new, old.as_ref());
         match &old {
             Some(old) => self.alter_in_place(subject, description, &mut new, old),
             None if new.kind() == ObjectKind::Column => self.fill(subject, description, &mut new),
@@ -182,12 +190,7 @@ impl<'a> SchemaOverlay<'a> {
     }
 
     /// A sequence that another table uses can arrive before the table that owns it.
-    fn attach_sequence(
-        &mut self,
-        subject: &ChangeSubject,
-        new: &CatalogObject,
-        old: Option<&CatalogObject>,
-    ) {
+    fn attach_sequence(&mut self, new: &CatalogObject, old: Option<&CatalogObject>) {
         let (Some(column), Some(old)) = (new.fact("owned by"), old) else {
             return;
         };
@@ -199,21 +202,15 @@ impl<'a> SchemaOverlay<'a> {
         let sql = format!("{alter} OWNED BY {column}");
         let mut step = CommandStep::new(&new.id, sql.clone(), StepFailure::Report);
         // Both must have the same owner. The table has its own by then, if that can be assigned.
-        let is_assigned = self.planner.assigns_owner(subject, new.kind());
-        if let Some(owner) = new.fact("owner").filter(|_| is_assigned) {
+        if let Some(owner) = new.fact("owner") {
             let with_owner = format!("{alter} OWNER TO {owner}; {sql}");
             step.statements.insert(0, with_owner);
         }
         self.last.push(step);
     }
 
-    /// A trusted owner is carried if it can be. Row-level security follows with the access rules.
-    fn keep_local_facts(
-        &mut self,
-        subject: &ChangeSubject,
-        new: &mut CatalogObject,
-        old: Option<&CatalogObject>,
-    ) {
+    /// The owner is carried if it can be. Row-level security follows with the access rules.
+    fn keep_local_facts(&mut self, new: &mut CatalogObject, old: Option<&CatalogObject>) {
         let object = ObjectLabel::from(&new.id);
         let own_role = identifier(&self.planner.rules.role);
         let present = old.and_then(|old| old.fact("owner")).unwrap_or(&own_role);
@@ -223,14 +220,9 @@ impl<'a> SchemaOverlay<'a> {
             .filter(|one| *one != present && !follows_table)
         {
             let object = object.to_aspect("the owner of");
-            if self.planner.assigns_owner(subject, new.kind()) {
-                let sql = format!("ALTER {} OWNER TO {owner}", statements::reference(new));
-                self.last
-                    .push(CommandStep::new(object, sql, StepFailure::Report));
-            } else {
-                let reason = format!("its owner {} is not in ddl.trusted_roles", subject.owner);
-                self.plan.report(object, reason);
-            }
+            let sql = format!("ALTER {} OWNER TO {owner}", statements::reference(new));
+            self.last
+                .push(CommandStep::new(object, sql, StepFailure::Report));
         }
         for fact in ["owner", "row security", "forced row security"] {
             let present = old.and_then(|old| old.fact(fact));
@@ -259,12 +251,19 @@ impl<'a> SchemaOverlay<'a> {
         let (id, name) = (new.id.clone(), new.id.name.clone());
         let differs = |fact: &str| new.fact(fact).filter(|one| Some(*one) != old.fact(fact));
         let step = |sql: String, failure: StepFailure| CommandStep::new(&id, sql, failure);
+        let planner = self.planner;
+        let confined = |sql: String, failure: StepFailure| {
+            let mut step = step(sql, failure);
+            planner.confine(&mut step, new, false);
+            step
+        };
         let mut kept = vec!["partition key", "signature", "query"];
+        kept.extend(new.fact("query").map(|_| OPERATORS));
         match new.kind() {
-            ObjectKind::View if differs("query").is_some() => {
+            ObjectKind::View if differs("query").or(differs(OPERATORS)).is_some() => {
                 let query = new.fact("query").unwrap_or_default();
                 let sql = format!("CREATE OR REPLACE VIEW {name} AS\n{query}");
-                self.plan.steps.push(step(sql, StepFailure::Report));
+                self.plan.steps.push(confined(sql, StepFailure::Report));
                 // The statement resets them.
                 (self.target.objects.get_mut(&id)).map(|view| view.facts.remove("options"));
             }
@@ -275,7 +274,7 @@ impl<'a> SchemaOverlay<'a> {
                     "ALTER EXTENSION {name} UPDATE TO {}",
                     literal(new.note("version"))
                 );
-                self.plan.steps.push(step(sql, StepFailure::Report));
+                self.plan.steps.push(confined(sql, StepFailure::Report));
             }
             ObjectKind::Composite => {
                 let [wanted, mut present] =
@@ -287,7 +286,10 @@ impl<'a> SchemaOverlay<'a> {
                     {
                         let sql =
                             format!("ALTER TYPE {name} ALTER ATTRIBUTE {attribute} TYPE{sql}");
-                        self.plan.steps.push(step(sql, StepFailure::Stop));
+                        let mut step = step(sql, StepFailure::Stop);
+                        step.rechecked = Some(name.clone());
+                        step.column = Some(attribute.to_owned());
+                        self.plan.steps.push(step);
                         present.clone_from(wanted);
                     }
                 }
@@ -310,7 +312,15 @@ impl<'a> SchemaOverlay<'a> {
                         let sql = format!(
                             "ALTER TABLE {table} ALTER {local} SET EXPRESSION AS {expression}"
                         );
-                        self.last.push(step(sql, StepFailure::Stop));
+                        let action = StepAction::alter("generated");
+                        let sandbox = choose_sandbox(new, &action, &sql, &self.source);
+                        let mut step = step(sql, StepFailure::Stop);
+                        step.bypass = planner.trusts(subject).then(String::new);
+                        step.sandbox = sandbox;
+                        // PostgreSQL checks the column's dependents again, as for a new type.
+                        step.rechecked = Some(table.to_owned());
+                        step.column = Some(local.to_owned());
+                        self.last.push(step);
                     }
                 }
                 // Someone added it by hand, with another value for the existing rows.
@@ -407,31 +417,34 @@ impl<'a> CommandPlanner<'a> {
 
     /// The subject's objects, without the facts that the subscriber's version lacks.
     pub(super) fn convert(&self, subject: &'a ChangeSubject) -> DescribedObjects<'a> {
-        let convert = |one: &'a ObjectDescription| {
-            let names = (one.kind.as_str(), one.schema.as_str(), one.name.as_str());
-            let mut object = CatalogObject::from_row(names, one.facts.clone(), one.notes.clone())?;
-            object.grants = object.initial_grants();
-            object.parent = match object.kind() {
-                ObjectKind::Default | ObjectKind::Identity => {
-                    Some(ObjectId::new(ObjectKind::Column, &one.name))
-                }
-                _ => one.parent.map(|_| whole_id(subject)),
-            };
-            if object.kind() == ObjectKind::Extension && !subject.is_superuser {
-                (object.notes).insert("creator".to_owned(), identifier(&subject.owner));
-            }
-            if self.rules.major < 18 {
-                object.facts.retain(|fact, value| {
-                    fact != "not null name" && (&**fact, &**value) != ("not null", "NOT VALID")
-                });
-                object.notes.remove("not null name");
-            }
-            if self.rules.major < 15 && object.kind() == ObjectKind::Sequence {
-                object.facts.remove("unlogged");
-            }
-            Some((one, object))
-        };
+        let convert = |one| Some((one, self.convert_one(subject, one)?));
         subject.objects.iter().filter_map(convert).collect()
+    }
+
+    pub(super) fn convert_one(
+        &self,
+        subject: &ChangeSubject,
+        one: &ObjectDescription,
+    ) -> Option<CatalogObject> {
+        let names = (one.kind.as_str(), one.schema.as_str(), one.name.as_str());
+        let mut object = CatalogObject::from_row(names, one.facts.clone(), one.notes.clone())?;
+        object.grants = object.initial_grants();
+        object.parent = match object.kind() {
+            ObjectKind::Default | ObjectKind::Identity => {
+                Some(ObjectId::new(ObjectKind::Column, &one.name))
+            }
+            _ => one.parent.map(|_| whole_id(subject)),
+        };
+        if self.rules.major < 18 {
+            object.facts.retain(|fact, value| {
+                fact != "not null name" && (&**fact, &**value) != ("not null", "NOT VALID")
+            });
+            object.notes.remove("not null name");
+        }
+        if self.rules.major < 15 && object.kind() == ObjectKind::Sequence {
+            object.facts.remove("unlogged");
+        }
+        Some(object)
     }
 }
 

@@ -43,8 +43,10 @@ impl CommandPlanner<'_> {
                     let reason = "it reads columns or rows that are not published".to_owned();
                     plan.report(&new.id, reason);
                 } else if self.admits(subject, (description, &new), &mut plan)? {
-                    let create = statements::create(&new);
-                    (plan.steps).extend(create.map(|sql| step(sql, StepFailure::Report)));
+                    let create = statements::create(&new).unwrap_or_default();
+                    let mut create = step(create, StepFailure::Report);
+                    self.confine(&mut create, &new, true);
+                    plan.steps.push(create);
                 }
                 if !new.notes.contains_key("permissive") {
                     plan.steps.push(plan_substitute(&new));

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::admission::is_code;
 use super::overlay::SchemaOverlay;
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, unquote_table};
 use crate::deferred::DeferredStatement;
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind, select_columns};
+use crate::plan::confinement::choose_sandbox;
 use crate::plan::{MigrationPlan, MigrationStep, StepAction, StepTiming, statements};
 
 impl CommandPlanner<'_> {
@@ -65,11 +65,22 @@ impl CommandPlanner<'_> {
         let failure = match kind {
             _ if planned.action.is_optional() => StepFailure::Report,
             ObjectKind::Index | ObjectKind::Other | ObjectKind::Statistics => StepFailure::Report,
-            _ if is_code(kind) => StepFailure::Report,
+            _ if kind.is_code() => StepFailure::Report,
             _ => StepFailure::Stop,
         };
         let mut step = CommandStep::new(&object.id, planned.sql.clone(), failure);
         step.table = (object.table_name()).or_else(|| unquote_table(object.note("table")));
+        step.sandbox.clone_from(&planned.sandbox);
+        step.is_drop = planned.action == StepAction::Drop
+            && kind != ObjectKind::Identity
+            && kind != ObjectKind::Default;
+        let is_new = planned.action == StepAction::Create;
+        let defines = is_new || planned.action == StepAction::alter("definition");
+        if step.sandbox.is_some()
+            || defines && matches!(kind, ObjectKind::Routine | ObjectKind::Extension)
+        {
+            self.confine(&mut step, object, is_new);
+        }
         let local = object.note("local");
         step.constraint = name_constraint(object, &planned.action).map(str::to_owned);
         if step.constraint.is_some()
@@ -80,6 +91,7 @@ impl CommandPlanner<'_> {
         match (kind, &planned.action) {
             (ObjectKind::Column, StepAction::Alter(fact)) if fact == "type" => {
                 step.column = Some(local.to_owned());
+                step.rechecked = Some(object.note("table").to_owned());
                 step.statements = vec![statements::retype(object, None)];
                 if object.fact("generated").is_none() {
                     let casts = [local.to_owned(), format!("{local}::text")];
@@ -111,16 +123,15 @@ impl CommandPlanner<'_> {
             }
             (ObjectKind::ForeignKey, _) => {}
             (ObjectKind::Index, StepAction::Create) => {
-                let is_concurrent = self.subjects().any(|subject| subject.is_concurrent);
+                // A concurrent build cannot run in a sandbox.
+                let is_concurrent =
+                    step.sandbox.is_none() && self.subjects().any(|subject| subject.is_concurrent);
                 step.concurrent_index = is_concurrent.then(|| object.clone());
             }
-            (ObjectKind::Extension, StepAction::Create) => {
-                if let Some(as_owner) = object.create_as_owner_sql(&planned.sql) {
-                    step.statements.insert(0, as_owner);
-                }
-            }
             (ObjectKind::DomainConstraint, _) => step.table = None,
-            (_, StepAction::Create) => self.create_as_owner(&mut step, object),
+            (_, StepAction::Create) if step.sandbox.is_none() => {
+                self.create_as_owner(&mut step, object);
+            }
             _ => {}
         }
         step
@@ -168,6 +179,7 @@ fn plan_hierarchy(
                     let finalize = format!("{sql} FINALIZE");
                     let mut step = make_step(sql);
                     step.statements.push(finalize);
+                    step.rechecked = old.fact("partition of").map(str::to_owned);
                     plan.steps.push(step);
                 }
                 let freed = statements::end_inheritance(new, old);
@@ -178,8 +190,16 @@ fn plan_hierarchy(
                 let columns = select_columns(parts.get(&new.id));
                 plan.created.extend(new.table_name());
                 let sql = statements::create_table(new, &columns, &parents, source);
-                let mut step = make_step(sql);
-                planner.create_as_owner(&mut step, new);
+                let sandbox = choose_sandbox(new, &StepAction::Create, &sql, source);
+                let mut step = CommandStep {
+                    sandbox,
+                    ..make_step(sql)
+                };
+                if step.sandbox.is_some() {
+                    planner.confine(&mut step, new, true);
+                } else {
+                    planner.create_as_owner(&mut step, new);
+                }
                 plan.steps.push(step);
             }
         }

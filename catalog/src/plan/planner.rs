@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use walbraid_schemas::sql::quote::literal;
 
 use super::StepAction::{self, Create};
+use super::confinement::choose_sandbox;
 use super::existing_rows::{fill_column, only_widens};
 use super::selection::ObjectSelection;
 use super::statements::{self, FactRemedy};
@@ -78,9 +79,15 @@ impl<'a> MigrationPlanner<'a> {
         let touched = selection.created.iter().chain(&selection.altered);
         let mut touched = Vec::from_iter(touched.filter_map(|id| source.get(id)));
         // The index of a partitioned table adopts those of its partitions, so they come first.
-        touched.sort_by_key(|object| match object.kind() {
-            ObjectKind::Column => (object.kind(), object.parent.clone(), object.position()),
-            kind => (kind, None, -object.position()),
+        let adoption = links::AdoptionOrder::new(source, self.target, &selection.dropped);
+        touched.sort_by_cached_key(|object| match object.kind() {
+            ObjectKind::Column => (
+                object.kind(),
+                object.parent.clone(),
+                object.position(),
+                None,
+            ),
+            kind => (kind, None, -object.position(), adoption.rank(object)),
         });
         for object in touched {
             self.plan_object(object);
@@ -102,7 +109,10 @@ impl<'a> MigrationPlanner<'a> {
         action: StepAction,
         sql: String,
     ) -> &mut MigrationStep {
+        let source = self.source;
         let step = MigrationStep {
+            sandbox: (source.get(object))
+                .and_then(|one| choose_sandbox(one, &action, &sql, source)),
             object: object.clone(),
             action,
             sql,
@@ -249,11 +259,16 @@ impl<'a> MigrationPlanner<'a> {
             }
             (ObjectKind::Column, Some(table)) => self.plan_column(new, table, phase),
             (ObjectKind::Table, _) => {
-                let parents: Vec<String> =
-                    serde_json::from_str(new.note("inherits")).unwrap_or_default();
+                let parents = statements::list_note(new, "inherits");
                 let sql = statements::create_table(new, columns, &parents, self.source);
                 self.push(phase, &new.id, Create, sql).copy =
                     Some(CopyNeed::NewTable(new.id.clone()));
+            }
+            // The target's description has no member of an extension, which must not be replaced.
+            (ObjectKind::Routine, _) => {
+                let definition = new.fact("definition").unwrap_or_default();
+                let sql = definition.replacen("CREATE OR REPLACE ", "CREATE ", 1);
+                self.push(phase, &new.id, Create, sql);
             }
             _ => {
                 if let Some(sql) = statements::create(new) {

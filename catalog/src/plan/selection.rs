@@ -37,6 +37,7 @@ impl ObjectSelection {
             selection.select(difference, source, target, allows_drop);
         }
         selection.rebuild_stale_indexes(source, target);
+        selection.rebuild_crossed_indexes(source, target);
         selection.hold_back_replacements(source, target);
         selection.find_superseded(source, target);
         selection.add_dependents(source, target, allows_drop);
@@ -104,6 +105,22 @@ impl ObjectSelection {
         {
             if source.get(&old.id).is_some() && old.needs.iter().any(is_replaced) {
                 self.rebuild(&old.id);
+            }
+        }
+    }
+
+    /// No statement detaches an index. So if a partition's index has the wrong one of two parents,
+    /// the index at the root is rebuilt, with all below it.
+    fn rebuild_crossed_indexes(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
+        for old in target.of_kind(ObjectKind::Index) {
+            let parents = source.get(&old.id).and_then(|new| new.fact("attached to"));
+            let Some((wanted, present)) = parents.zip(old.fact("attached to")) else {
+                continue;
+            };
+            let [wanted, present, root] = [wanted, present, old.note("inherited")]
+                .map(|name| ObjectId::new(ObjectKind::Index, name));
+            if wanted != present && target.get(&wanted).is_some() && source.get(&root).is_some() {
+                self.rebuild(&root);
             }
         }
     }

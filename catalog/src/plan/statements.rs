@@ -4,7 +4,7 @@ use walbraid_schemas::sql::quote::literal;
 
 use super::grants::{self, REVOKED_FROM_OWNER};
 use super::{StepAction, properties};
-use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, OPERATORS, ObjectKind};
 use crate::translation::KEEPS_SCHEMA;
 
 /// How a fact is changed.
@@ -63,6 +63,11 @@ fn clause(object: &CatalogObject, fact: &str, text: &str) -> String {
 /// The elements of a fact that is a JSON array.
 pub(crate) fn list(object: &CatalogObject, fact: &str) -> Vec<String> {
     serde_json::from_str(value(object, fact)).unwrap_or_default()
+}
+
+/// The same for a note. An array that has a null counts as empty.
+pub(crate) fn list_note(object: &CatalogObject, note: &str) -> Vec<String> {
+    serde_json::from_str(object.note(note)).unwrap_or_default()
 }
 
 /// A column as CREATE TABLE and ADD COLUMN write it, without its default and NOT NULL.
@@ -269,6 +274,10 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
         (ObjectKind::Domain, "default") => alter(&choose("SET DEFAULT {}", "DROP DEFAULT")),
         (ObjectKind::Domain, "not null") => alter(&choose("SET NOT NULL", "DROP NOT NULL")),
         (ObjectKind::Routine | ObjectKind::Default, "definition") => Vec::from_iter(create(new)),
+        (ObjectKind::Routine | ObjectKind::Default, OPERATORS) => {
+            let is_replaced = new.fact("definition") != old.fact("definition");
+            Vec::from_iter(create(new).filter(|_| !is_replaced))
+        }
         (ObjectKind::Sequence | ObjectKind::Identity, "definition") => alter(value(new, fact)),
         (ObjectKind::Sequence, "owned by") => alter(&choose("OWNED BY {}", "OWNED BY NONE")),
         (ObjectKind::Table, _) => return alter_table(new, old, fact),

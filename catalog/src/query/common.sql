@@ -80,4 +80,4 @@ WITH member AS MATERIALIZED (
             'parent index', p.indexrelid::regclass::text] AS notes
     FROM pg_class c JOIN pg_index x ON x.indexrelid = c.oid
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid LEFT JOIN pg_index p ON p.indexrelid = h.inhparent
-)
+), described (kind, class, id, sub, schema, name, parent_class, parent_id, parent_sub, facts, notes) AS (

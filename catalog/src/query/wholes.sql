@@ -127,5 +127,6 @@ SELECT CASE r.relkind WHEN 'v' THEN 'view' ELSE 'materialized view' END, 'pg_cla
     0, r.schema, r.name, NULL, NULL, 0,
     ARRAY['owner', r.owner, 'options', r.options, 'query', rtrim(pg_get_viewdef(r.oid), ';'),
         'access method', r.method],
-    '{revision,2}'
+    ARRAY['revision', '2', 'unquoted', r.relname, 'unpopulated', CASE WHEN r.relkind = 'm' THEN (
+        SELECT 'true' FROM pg_class WHERE oid = r.oid AND NOT relispopulated) END]
 FROM rel r WHERE r.relkind IN ('v', 'm')

@@ -15,6 +15,7 @@ use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::Stop;
 use walbraid_schemas::process::shell::shell_word;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::sql::sandbox::{PINNED_SEARCH_PATH, Sandbox};
 use walbraid_subscriber::store::marks;
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};
@@ -144,7 +145,15 @@ async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<
             }
             _ => {}
         }
-        statement(&step.sql);
+        let path = step.sandbox.as_ref().map(Sandbox::write_search_path);
+        match path.filter(|path| path != PINNED_SEARCH_PATH) {
+            Some(path) => {
+                statement(&format!("SET search_path = {path}"));
+                statement(&step.sql);
+                statement("SET search_path = pg_catalog");
+            }
+            None => statement(&step.sql),
+        }
         // The rows of a new table arrive through the stream.
         if !matches!(step.copy, Some(CopyNeed::NewTable(_))) {
             for table in executor.tables_to_copy(step).await? {

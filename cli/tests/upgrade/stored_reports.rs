@@ -1,7 +1,7 @@
 //! The reports that 0.3.0 stored keep their meaning, and on version 6 of the subscriber's schema
 //! that meaning does not depend on their text.
 
-use walbraid_subscriber::store::reports::{DdlReport, read_reports, read_stale_versions};
+use walbraid_subscriber::store::reports::{DdlReport, read_reports};
 use walbraid_subscriber::store::schema;
 use walbraid_tests::bed::Bed;
 use walbraid_wire::Sql;
@@ -32,12 +32,20 @@ async fn assert_understood(sql: &Sql, stage: &str) {
             (one.is_unseen(), "unseen"),
             (one.is_refresh(), "refresh"),
             (one.explains_difference(), "explains"),
+            (one.is_harmful(), "harms"),
         ];
         let words = answers.into_iter().filter(|answer| answer.0);
         Vec::from_iter(words.map(|answer| answer.1)).join(" ")
     };
     let reports = read_reports(sql, STREAM).await.unwrap();
-    let expected = ["drift", "unseen", "explains", "", "refresh", "explains"];
+    let expected = [
+        "drift",
+        "unseen",
+        "explains harms",
+        "harms",
+        "refresh",
+        "explains harms",
+    ];
     let found = Vec::from_iter(reports.iter().map(describe));
     assert_eq!(found, expected, "{stage}");
     let notes = DdlReport::read_notes(sql, STREAM).await.unwrap();
@@ -58,14 +66,12 @@ async fn released_reports_are_converted_and_their_text_then_decides_nothing() {
     schema::upgrade(&sql).await.unwrap();
     sql.batch_execute(REWORD).await.unwrap();
     assert_understood(&sql, "converted and reworded").await;
-    assert_eq!(read_stale_versions(&sql, STREAM).await.unwrap(), ["1f"]);
 
     // A consumer of the release keeps writing rows without a kind.
     let clear = "DELETE FROM walbraid.ddl_reports WHERE kind <> 'drift'";
     sql.batch_execute(clear).await.unwrap();
     sql.batch_execute(OLD_ROWS).await.unwrap();
     assert_understood(&sql, "old rows on version 6").await;
-    assert_eq!(read_stale_versions(&sql, STREAM).await.unwrap(), ["1f"]);
     let cleared = DdlReport::store_drift_failure(&sql, STREAM, None);
     cleared.await.unwrap();
     let failure = DdlReport::read_drift_failure(&sql, STREAM).await.unwrap();

@@ -4,7 +4,7 @@
 //! applied therefore stops the stream, while anything else is reported.
 
 mod holders;
-mod stale;
+mod outdated;
 
 use walbraid_catalog::{AccessHolders, AccessPlanner, CommandPlan, CommandPlanner};
 use walbraid_reader::error::Failure;
@@ -51,17 +51,13 @@ impl ChangeApplier<'_> {
             let object = DdlReport::new("", label, "", self.commit_lsn).object;
             (self.reports[baseline.reports..].iter()).any(|one| one.object == object)
         });
-        let has_policies = command.has_policies();
-        if has_policies {
+        if command.has_policies() {
             let target = describe_subjects(session, self.change, &[]).await?;
             let plan = command.plan_policies(&target);
             self.run_plan(&plan.map_err(Failure::Definite)?).await?;
-        }
-        self.report_stale(stale).await?;
-        if has_policies || planner.has_code() || holders.values().any(|one| one.runs_as_owner) {
-            self.close_stale(&mut planner).await?;
             holders = read_holders(session, planner.list_names()).await?;
         }
+        self.close_outdated(stale).await?;
         self.restrict_access(&planner, &mut holders).await?;
         self.run_plan(&planner.plan_rest(&holders)).await
     }

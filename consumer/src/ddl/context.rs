@@ -12,9 +12,10 @@ use walbraid_subscriber::database::origin;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::metrics::LaneMetrics;
 use walbraid_subscriber::metrics::ddl::DdlMetrics;
-use walbraid_subscriber::store::table_sync::filled;
+use walbraid_subscriber::row_code;
 
 use super::SESSION_PURPOSE;
+use super::row_code::read_row_path;
 use super::row_worker::RowWorker;
 use crate::table_sync::gate::lock_requests;
 
@@ -41,7 +42,12 @@ pub(crate) struct DdlContext {
 pub(crate) struct DdlSession {
     pub(crate) sql: Session,
     pub(super) rules: SubscriberRules,
+    /// The search path for row code, after the last schema change.
+    pub(super) row_path: String,
+    /// A schema change has altered it, so the workers need new sessions.
+    pub(crate) has_other_row_path: bool,
     pub(super) worker: RowWorker,
+    lanes: Vec<Ownership>,
 }
 
 impl DdlSession {
@@ -72,7 +78,6 @@ impl DdlSession {
             let rules = SubscriberRules {
                 major: session.server_version().major,
                 role: role.try_get("current_user")?,
-                trusted_roles: replication.trusted_roles.clone(),
                 replicates_grants: replication.replicates_grants,
                 is_two_way: replication.may_be_two_way(),
                 ..SubscriberRules::default()
@@ -80,18 +85,42 @@ impl DdlSession {
             Ok(Self {
                 worker: RowWorker::new(&session, context, &rules.role, conflicts)?,
                 sql: session,
+                lanes: lanes.to_vec(),
+                row_path: String::new(),
+                has_other_row_path: false,
                 rules,
             })
         };
         in_time(subscriber.answer_limit(), open).await
     }
 
+    /// A role's code can release the session's advisory locks, but not those of a transaction. So
+    /// each transaction takes the lanes' locks, and checks again that the lanes are its own.
+    pub(super) async fn hold_lanes(&self) -> Result<(), Failure> {
+        for lane in &self.lanes {
+            let id = lane.lane_id;
+            let lock = format!("SELECT pg_advisory_xact_lock_shared({LOCK_CLASS}, {id})");
+            self.sql.batch_execute(&lock).await?;
+            if self
+                .sql
+                .query_typed(&owned_sql(lane), &[])
+                .await?
+                .is_empty()
+            {
+                return Err(Failure::Fenced);
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the roles that can create or own objects. A capture can be installed at any time.
-    pub(super) async fn refresh_roles(&mut self, stream: &str) -> Result<(), Failure> {
+    pub(super) async fn refresh_roles(&mut self, context: &DdlContext) -> Result<(), Failure> {
+        let configured = &context.config.replication.trusted_roles;
         let row = self.sql.query_one(ACTING_ROLES, &[]).await?;
         let roles: Vec<String> = row.try_get("roles")?;
         self.rules.acting_roles = roles.into_iter().collect();
-        self.rules.table_owners = filled::list_owners(&self.sql, stream).await?;
+        self.rules.trusted_roles = row_code::list_trusted(&self.sql, configured).await?;
+        self.row_path = read_row_path(&self.sql, configured, false).await?;
         Ok(())
     }
 }

@@ -27,6 +27,7 @@ use walbraid_subscriber::database::savepoint::{attempt, read_refusal};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::metrics::Metrics;
 use walbraid_subscriber::metrics::ddl::IndexBuildMetrics;
+use walbraid_subscriber::row_code::set_search_path_sql;
 use walbraid_subscriber::store::streams::{self, Stream};
 use walbraid_wire::Sql;
 
@@ -294,6 +295,8 @@ impl IndexBuilder {
         {
             return Ok(None);
         }
+        let path = set_search_path_sql(&self.config.replication.trusted_roles);
+        sql.batch_execute(&path).await?;
         let sql = Session::new(sql).await?;
         let Some(origin) = &self.origin else {
             return Ok(Some(sql));

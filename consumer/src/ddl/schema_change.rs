@@ -21,7 +21,6 @@ use super::describe::{describe_subjects, find_table, has_rows, is_partition, quo
 use super::enum_labels::list_new_columns;
 use super::other_streams::OtherStreams;
 use super::reports::DdlReport;
-use super::schema_map::StreamBoundary;
 use super::table_sync::CopyLedger;
 use crate::table_sync::writers::sum_rows;
 
@@ -40,9 +39,11 @@ pub(super) struct ChangeApplier<'a> {
     pub(super) session: &'a Session,
     pub(super) context: &'a DdlContext,
     pub(super) change: &'a SchemaChange,
-    pub(super) boundary: &'a StreamBoundary,
     pub(super) others: &'a OtherStreams,
     pub(super) commit_lsn: Lsn,
+    pub(super) trusted_roles: &'a [String],
+    /// The search path for the statements that can run row code.
+    pub(super) row_path: String,
     pub(super) copies: &'a mut CopyLedger,
     pub(super) reports: &'a mut Vec<DdlReport>,
     pub(super) views: &'a mut LiftedViews,
@@ -58,14 +59,15 @@ impl ChangeApplier<'_> {
     pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
         let (session, change) = (self.session, self.change);
         for command in change.reports.iter().filter(|one| !one.is_described) {
+            let report = DdlReport::of_command(&change.tag, command, self.commit_lsn);
             self.reports
-                .push(DdlReport::of_command(&change.tag, command, self.commit_lsn));
+                .extend(Some(report).filter(|one| !one.is_refresh()));
         }
         if let Some(cause) = &change.loss {
             self.mark_all(cause).await?;
         }
         if change.subjects.is_empty() && change.list_access().is_empty() {
-            return Ok(());
+            return self.follow_refreshes().await;
         }
         session.batch_execute(DDL_SETTINGS).await?;
         self.protect_shared_tables().await?;
@@ -75,7 +77,8 @@ impl ChangeApplier<'_> {
             self.copies.note_writer(table, stream);
         }
         let merged = Vec::from_iter(merged.into_keys());
-        let planner = CommandPlanner::new(change, rules).with_merged_tables(&merged);
+        let mut planner = CommandPlanner::new(change, rules).with_merged_tables(&merged);
+        self.examine_calls(&mut planner).await?;
         let mut former_roots = BTreeMap::new();
         for subject in &change.subjects {
             if let Some(root) = self.follow_names(subject).await? {
@@ -92,6 +95,7 @@ impl ChangeApplier<'_> {
             self.rebuild_inherited_checks().await?;
             created = self.apply_objects(&planner).await?;
         }
+        self.refuse_new_row_code(&planner).await?;
         self.apply_access(&planner, access).await?;
         self.report_former_names().await?;
         self.follow_labels().await?;
@@ -120,7 +124,8 @@ impl ChangeApplier<'_> {
             }
         }
         // A later change can rename what their definitions use.
-        self.views.restore(session).await?;
+        self.views.restore(session, self.trusted_roles).await?;
+        self.follow_refreshes().await?;
         Ok(session.batch_execute(ROW_SETTINGS).await?)
     }
 

@@ -13,9 +13,10 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::process::shell::shell_word;
+use walbraid_schemas::sql::sandbox::{Sandbox, SandboxRole, may_lack_privilege, with_search_path};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::database::savepoint::{attempt, read_refusal};
-use walbraid_subscriber::local_views::{find_dependents, may_be_misfit};
+use walbraid_subscriber::database::savepoint::{attempt, describe_confined, read_refusal};
+use walbraid_subscriber::local_views::{BlockedStatement, may_be_blocked, may_be_misfit};
 
 use super::describe::{quote_table, read_leaves};
 use super::schema_change::ChangeApplier;
@@ -47,6 +48,10 @@ impl ChangeApplier<'_> {
         for (object, reason) in &plan.reports {
             self.report(object, reason);
         }
+        for (object, reason) in &plan.untrusted_reports {
+            let report = self.report(object, reason);
+            *report = report.clone().into_untrusted();
+        }
         for (object, reason) in &plan.uncompared_reports {
             self.report(&ObjectLabel::of_text(object), reason)
                 .is_compared = false;
@@ -73,9 +78,20 @@ impl ChangeApplier<'_> {
         let first = step.statements.first().map_or("", String::as_str);
         tracing::debug!(statement = first, "repeating a schema change");
         let refuse_step = |refusal: &DbError| refuse(&step.object.text, first, refusal);
-        if step.failure == StepFailure::Stop && step.table.is_none() && step.statements.len() == 1 {
+        if let Some(table) = &step.rechecked {
+            self.views
+                .lift_rechecked(session, table, step.column.as_deref())
+                .await?;
+        } else if step.failure == StepFailure::Stop
+            && step.table.is_none()
+            && step.statements.len() == 1
+            && step.sandbox.is_none()
+        {
             // A savepoint would keep a new enum's later labels from being used in this transaction.
-            let Err(error) = session.batch_execute(first).await else {
+            let Err(error) = session
+                .batch_execute(&self.write_statement(step, first))
+                .await
+            else {
                 return Ok(());
             };
             let refusal = read_refusal(error)?;
@@ -86,17 +102,7 @@ impl ChangeApplier<'_> {
             let Some(refusal) = self.try_statements(step, !emptied.is_empty()).await? else {
                 return Ok(());
             };
-            if let Some(dependents) = find_dependents(&refusal)
-                && self.views.lift(session, dependents).await?
-            {
-                continue;
-            }
-            if let (Some(table), Some(column)) = (&step.table, &step.column)
-                && may_be_misfit(&refusal)
-                && (self.views)
-                    .lift_index(session, &quote_table(table), column, &step.statements)
-                    .await?
-            {
+            if self.lift_obstacles(step, &refusal).await? {
                 continue;
             }
             let code = refusal.code().code();
@@ -133,20 +139,65 @@ impl ChangeApplier<'_> {
         match step.failure {
             StepFailure::Ignore => {}
             StepFailure::StopIfPresent | StepFailure::ReportIfPresent if is_missing => {}
-            StepFailure::ReportIfPresent if step.role.is_some() => {
-                let reason = "its owner is not in ddl.trusted_roles, and cannot do that on the \
-                              subscriber";
-                self.report(&step.object, reason);
-            }
             StepFailure::Report | StepFailure::ReportIfPresent => {
-                self.report(
-                    &step.object,
-                    &format!("it failed: {}", describe_refusal(&refusal)),
-                );
+                let cause = match step.sandbox {
+                    Some(_) => describe_confined(&refusal),
+                    None => describe_refusal(&refusal),
+                };
+                self.report(&step.object, &format!("it failed: {cause}"));
             }
             _ => return Err(Failure::Definite(refuse_step(&refusal))),
         }
         Ok(())
+    }
+
+    /// Takes the subscriber's own objects out of the way of a step that they have made fail. Returns
+    /// whether there were any.
+    async fn lift_obstacles(
+        &mut self,
+        step: &CommandStep,
+        refusal: &DbError,
+    ) -> Result<bool, Failure> {
+        let table = step
+            .rechecked
+            .clone()
+            .or(step.table.as_ref().map(quote_table));
+        let column = step.column.as_deref();
+        let blocked = match (step.statements.last(), table.as_deref()) {
+            (Some(sql), _) if step.is_drop => BlockedStatement::Drop(sql),
+            (_, Some(table)) => BlockedStatement::Change { table, column },
+            _ => return Ok(false),
+        };
+        match table.as_deref().zip(column) {
+            _ if may_be_blocked(refusal) => self.views.lift(self.session, blocked).await,
+            Some((table, column)) if may_be_misfit(refusal) => {
+                (self
+                    .views
+                    .lift_index(self.session, table, column, &step.statements))
+                .await
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// The SQL that runs one of the step's statements. One of the apply role can run row code.
+    fn write_statement(&self, step: &CommandStep, sql: &str) -> String {
+        match (&step.sandbox, &step.role) {
+            (Some(sandbox), _) => self.complete_sandbox(sandbox).wrap(sql),
+            (None, Some(role)) => {
+                format!("SET LOCAL ROLE {role}; {sql}; SET LOCAL role TO DEFAULT")
+            }
+            (None, None) => with_search_path(&self.row_path, sql),
+        }
+    }
+
+    fn complete_sandbox(&self, sandbox: &Sandbox) -> Sandbox {
+        let runs_row_code = sandbox.role == SandboxRole::Current && sandbox.home.is_empty();
+        Sandbox {
+            later_path: runs_row_code.then(|| self.row_path.clone()),
+            trusted_roles: self.trusted_roles.to_vec(),
+            ..sandbox.clone()
+        }
     }
 
     /// The remedies for rows of `failing` that refuse a step on `table`. None empties an archive.
@@ -185,11 +236,16 @@ impl ChangeApplier<'_> {
         let last = step.on_empty_table.iter().filter(|_| is_emptied);
         let mut telling: Option<DbError> = None;
         for sql in step.statements.iter().chain(last) {
-            let sql = match &step.role {
-                Some(role) => format!("SET LOCAL ROLE {role}; {sql}; SET LOCAL role TO DEFAULT"),
-                None => sql.clone(),
-            };
-            let Some(refusal) = attempt(self.session, &sql).await? else {
+            let mut refusal = attempt(self.session, &self.write_statement(step, sql)).await?;
+            if (refusal.as_ref()).is_some_and(|one| may_lack_privilege(one.code().code()))
+                && let Some((sandbox, next)) = step.sandbox.as_ref().zip(step.bypass.as_ref())
+            {
+                let bypass = self
+                    .complete_sandbox(sandbox)
+                    .bypass(&format!("{sql}\n; {next}"));
+                refusal = attempt(self.session, &bypass).await?;
+            }
+            let Some(refusal) = refusal else {
                 return Ok(None);
             };
             if TOO_LONG.contains(&refusal.code().code()) && !self.may_cut_values(step).await? {
@@ -322,7 +378,9 @@ pub(super) fn describe_refusal(refusal: &DbError) -> String {
 /// The sentence that names the objects in a statement's way. Other details, and any that a function
 /// raises, can quote a row's value.
 fn describe_dependents(refusal: &DbError) -> Option<String> {
-    let detail = find_dependents(refusal).filter(|_| refusal.where_().is_none())?;
+    let detail = refusal
+        .detail()
+        .filter(|_| may_be_blocked(refusal) && refusal.where_().is_none())?;
     let objects = detail.trim_end_matches('.').replace('\n', "; ");
     Some(format!("The subscriber reports: {objects}. "))
 }
@@ -343,7 +401,11 @@ pub(super) fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
         || format!("Fix the cause or make the change on the subscriber yourself. {remedy}"),
         str::to_owned,
     );
-    let message = format!("cannot change {object}: {}", describe_refusal(refusal));
+    let cause = match refusal.schema() {
+        Some("walbraid") => describe_confined(refusal),
+        _ => describe_refusal(refusal),
+    };
+    let message = format!("cannot change {object}: {cause}");
     let dependents = describe_dependents(refusal).unwrap_or_default();
     Stop::new(StopKind::SubscriberShape, message)
         .detail(format!("{dependents}Statement: {statement};"))

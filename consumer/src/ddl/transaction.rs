@@ -11,6 +11,7 @@ use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::fragments::FragmentList;
 use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sql::sandbox::PINNED_SEARCH_PATH;
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::local_views::LiftedViews;
 use walbraid_subscriber::prepared::store;
@@ -25,6 +26,7 @@ use super::moves::omit_impossible_moves;
 use super::needed_enums::keep_newer_labels;
 use super::other_streams::OtherStreams;
 use super::reports::{DdlReport, follow_change};
+use super::row_code::read_row_path;
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
@@ -84,7 +86,8 @@ impl DdlTransaction {
             is_rerun,
         };
         session.worker.begin(&session.sql, &attempt).await?;
-        session.refresh_roles(&context.config.stream).await?;
+        session.hold_lanes().await?;
+        session.refresh_roles(context).await?;
         Ok(Self {
             copies: CopyLedger::read(&session.sql, &context.config, part.commit_lsn).await?,
             boundary: StreamBoundary::read(&session.sql, context).await?,
@@ -125,14 +128,27 @@ impl DdlTransaction {
                     size_bytes,
                     creates_tables: !self.open_commands.is_empty(),
                 };
-                let DdlSession { sql, worker, .. } = &mut self.session;
+                let DdlSession {
+                    sql,
+                    worker,
+                    row_path,
+                    ..
+                } = &mut self.session;
                 let piece = self.rows.map_batch(sql, context, &mut self.copies, batch);
                 let piece = piece.await?;
                 if let Some(error) = piece.mapping_error() {
                     return Err(self.attempt.refuse_mapping(&context.config.stream, error));
                 }
                 if !piece.changes().is_empty() {
+                    let needs_path = row_path != PINNED_SEARCH_PATH;
+                    let set_path = |path: &str| format!("SET LOCAL search_path = {path}");
+                    if needs_path {
+                        sql.batch_execute(&set_path(row_path)).await?;
+                    }
                     worker.write(sql, &self.attempt, piece).await?;
+                    if needs_path {
+                        sql.batch_execute(&set_path(PINNED_SEARCH_PATH)).await?;
+                    }
                 }
             }
             let Some((_, change)) = next else { break };
@@ -235,9 +251,10 @@ impl DdlTransaction {
             session: &self.session.sql,
             context,
             change: &change,
-            boundary: &self.boundary,
             others: &self.others,
             commit_lsn: self.attempt.transaction.commit_lsn,
+            trusted_roles: &self.session.rules.trusted_roles,
+            row_path: self.session.row_path.clone(),
             copies: &mut self.copies,
             reports: &mut self.reports,
             views: &mut self.views,
@@ -247,6 +264,13 @@ impl DdlTransaction {
         };
         applier.end_builds(&pending).await?;
         applier.apply(&self.session.rules).await?;
+        let mut described = change.subjects.iter().flat_map(|one| &one.objects);
+        if self.session.row_path != PINNED_SEARCH_PATH || described.any(|one| !one.calls.is_empty())
+        {
+            let path = read_row_path(sql, &self.session.rules.trusted_roles, false).await?;
+            self.session.has_other_row_path |= path != self.session.row_path;
+            self.session.row_path = path;
+        }
         let stream = &context.config.stream;
         Ok(follow_change(sql, stream, &change, &mut self.reports, earlier).await?)
     }

@@ -35,6 +35,7 @@ mod merge;
 mod own_columns;
 mod parked;
 mod plan;
+mod refreshes;
 mod repair;
 mod replay;
 mod sessions;

@@ -62,6 +62,7 @@ struct WorkerTemplate {
     stream: String,
     lane: u32,
     subscriber: ConnectOptions,
+    trusted_roles: Vec<String>,
     statement_timeout_ms: u64,
     lock_timeout_ms: u64,
     open_limit: Option<Duration>,
@@ -117,6 +118,7 @@ impl WorkerPool {
                 stream: lane.config.stream.clone(),
                 lane: lane.number,
                 subscriber: subscriber.worker(),
+                trusted_roles: lane.config.replication.trusted_roles.clone(),
                 statement_timeout_ms: subscriber.statement_timeout_ms,
                 lock_timeout_ms: subscriber.lock_timeout_ms,
                 open_limit: subscriber.open_limit(),
@@ -379,6 +381,7 @@ impl WorkerTemplate {
             shared_origins: shared.map(|origins| (origins, bundle.leader_id)),
             options: self.subscriber.clone(),
             application_name: application_name(&self.stream, self.lane, &name),
+            trusted_roles: self.trusted_roles.clone(),
             statement_timeout_ms: self.statement_timeout_ms,
             lock_timeout_ms: self.lock_timeout_ms,
         };

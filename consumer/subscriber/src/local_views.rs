@@ -1,4 +1,4 @@
-//! Takes the subscriber's own views, routines and plain indexes out of a migration's way, and
+//! Takes the subscriber's own views, routines, constraints and indexes out of a migration's way, and
 //! creates them again.
 //!
 //! All of it happens in the migration's transaction. Invariants:
@@ -6,38 +6,37 @@
 //! - An object that was dropped comes back with its owner and exactly its privileges, or a report
 //!   holds its definition.
 //! - The rows of a materialized view are in the view or in a table that a report names.
+//! - A statement that can run code runs as the object's owner, in a sandbox.
 //!
-//! The apply role does this directly only for an owner that can act as the apply role anyway. Any
-//! other owner's objects go through `local_views/run_step.sql`, which takes only an OID, runs no
-//! role's code, and so creates no routine. The apply role runs those statements itself if it may
-//! act as the owner, and otherwise calls the administrator's function, which has the same ones.
+//! If the apply role cannot act as the owner of a view or routine, it calls the administrator's
+//! function, `local_views/run_step.sql`, which takes only an OID and uses the same sandbox.
+
+mod blockers;
+mod queries;
 
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::sql::quote::literal;
+use walbraid_schemas::sql::sandbox::{RUN_IN_SANDBOX, Sandbox, SandboxRole};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::database::savepoint::attempt;
+pub use self::blockers::{BlockedStatement, may_be_blocked};
+pub use self::queries::{DESCRIBE_ROUTINE, DESCRIBE_VIEW, RUN_STEP};
+use self::queries::{PLAIN_INDEXES, RECHECKED_PARTS};
+use crate::database::savepoint::{attempt, describe_confined};
+use crate::materialized_views::{MaterializedView, RefreshManner};
 use crate::store::reports::DdlReport;
 
 /// The schema of the administrator's function.
 pub const VIEWS_SCHEMA: &str = "walbraid_views";
 
-/// The statements of that function, whose parameters are `step` and `view_id`.
-pub const RUN_STEP: &str = include_str!("local_views/run_step.sql");
-
-/// The query that the function has in `description`.
-pub const DESCRIBE_VIEW: &str = include_str!("local_views/describe_view.sql");
-
-const DESCRIBE_ROUTINE: &str = include_str!("local_views/describe_routine.sql");
-const PLAIN_INDEXES: &str = include_str!("local_views/plain_indexes.sql");
 const BLOCKING_VIEWS: &str = include_str!("local_views/blocking_views.sql");
 
 /// The function's owner can make it run with the apply role's privileges, so it must be a role that
-/// can get those anyway.
-const HAS_FUNCTION: &str = "
-SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+/// can get those anyway. A function from before 0.8.0 lacks the sandbox `$2`.
+const FIND_FUNCTION: &str = "
+SELECT strpos(prosrc, $2) > 0 AS has_sandbox FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
 JOIN pg_roles r ON r.oid = proowner
 WHERE (nspname, proname, proargtypes::text) = ($1, 'run_step', '25 26')
     AND prosecdef AND nspowner = proowner
@@ -47,13 +46,16 @@ WHERE (nspname, proname, proargtypes::text) = ($1, 'run_step', '25 26')
 
 const TEMPORARY_HINT: &str = "End the session that has created this temporary view.";
 
+const OUTDATED_FUNCTION: &str = "the function walbraid_views.run_step is outdated; have an \
+    administrator run the subscriber's script of `walbraid init` again";
+
 /// An object that is in a migration's way.
 struct LiftedObject {
     /// Such as "view" or "index".
     kind: String,
     name: String,
     oid: u32,
-    /// The statements that drop it as its owner.
+    /// The statements that drop it.
     removal: String,
     /// The statements that create it with its owner, privileges and parts, but without rows.
     creation: String,
@@ -63,8 +65,11 @@ struct LiftedObject {
     missing_membership: Option<String>,
     is_routine: bool,
     is_temporary: bool,
-    /// Its owner can act as the apply role.
-    is_trusted: bool,
+    sandbox: Sandbox,
+    /// Only the administrator's function could create it, and that one would run code unconfined.
+    stays_dropped: bool,
+    /// It is a materialized view that is back, and refreshed.
+    is_filled: bool,
     /// Why it has not been created again.
     obstacle: String,
 }
@@ -72,6 +77,8 @@ struct LiftedObject {
 impl LiftedObject {
     fn from_row(row: &Row, oid: u32, is_routine: bool) -> Result<Self, Failure> {
         let may_own: bool = row.try_get("may_own")?;
+        let owner: Option<String> = row.try_get("owner")?;
+        let operator_schemas: Vec<String> = row.try_get("operator_schemas")?;
         Ok(Self {
             kind: row.try_get("kind")?,
             is_routine,
@@ -82,52 +89,70 @@ impl LiftedObject {
             creation: row.try_get("creation")?,
             rows_table: row.try_get("rows_table")?,
             missing_membership: (!may_own).then_some(row.try_get("membership")?),
-            is_trusted: may_own && row.try_get("is_trusted")?,
+            sandbox: Sandbox {
+                role: owner.map(SandboxRole::Named).unwrap_or_default(),
+                home: row.try_get("schema")?,
+                operator_schemas: operator_schemas.into_iter().collect(),
+                ..Sandbox::default()
+            },
+            stays_dropped: false,
+            is_filled: false,
             obstacle: String::new(),
         })
     }
 
-    /// The statement for a step of [`RUN_STEP`], unless the owner is trusted.
+    /// The call of a step of [`RUN_STEP`], if the apply role cannot act as the owner.
     fn delegate(&self, step: &str) -> Option<String> {
+        self.missing_membership.as_ref()?;
         let oid = self.oid;
-        if self.missing_membership.is_some() {
-            return Some(format!(
-                "SELECT {VIEWS_SCHEMA}.run_step('{step}'::text, {oid}::oid)"
-            ));
-        }
-        let block = format!(
-            "DECLARE step text := '{step}'; view_id oid := {oid}; description text := {};
-             BEGIN {RUN_STEP} END",
-            literal(DESCRIBE_VIEW)
-        );
-        (!self.is_trusted).then(|| format!("DO {}", literal(&block)))
+        Some(format!(
+            "SELECT {VIEWS_SCHEMA}.run_step('{step}'::text, {oid}::oid)"
+        ))
     }
 
     /// Creates it again. Returns the obstacle, if there is one.
-    async fn create(&self, client: &Client) -> Result<Option<String>, Failure> {
-        let creation = self.delegate("create").unwrap_or(self.creation.clone());
-        client.batch_execute("SAVEPOINT creation").await?;
-        let refusal = attempt(client, &creation).await?;
-        let mut obstacle = refusal.map(|refusal| describe_obstacle(&refusal, !self.is_trusted));
-        if obstacle.is_none() && self.rows_table.is_some() && self.missing_membership.is_none() {
-            // PostgreSQL runs a refresh as the view's owner, whoever asks for it.
-            let refusal = attempt(client, &self.refresh()).await?;
-            obstacle = refusal.map(|refusal| describe_obstacle(&refusal, false));
+    async fn create(
+        &mut self,
+        client: &Client,
+        trusted: &[String],
+    ) -> Result<Option<String>, Failure> {
+        if self.stays_dropped {
+            return Ok(Some(OUTDATED_FUNCTION.to_owned()));
         }
-        let undo = obstacle.as_ref().map_or("", |_| "ROLLBACK TO creation;");
+        self.sandbox.trusted_roles = trusted.to_vec();
+        let creation = self.delegate("create");
+        let creation = creation.unwrap_or_else(|| self.sandbox.wrap(&self.creation));
+        client.batch_execute("SAVEPOINT creation").await?;
+        let mut refusal = attempt(client, &creation).await?;
+        self.is_filled = false;
+        if refusal.is_none()
+            && self.rows_table.is_some()
+            && self.missing_membership.is_none()
+            && let Some(view) = MaterializedView::find(client, &self.name).await?
+            && view.find_obstacle(client, trusted).await?.is_none()
+        {
+            refusal = attempt(client, &view.refresh_sql(RefreshManner::default())).await?;
+            self.is_filled = true;
+        }
+        let undo = refusal.as_ref().map_or("", |_| "ROLLBACK TO creation;");
         client
             .batch_execute(&format!("{undo} RELEASE creation"))
             .await?;
-        Ok(obstacle)
+        Ok(refusal.map(|refusal| describe_confined(&refusal)))
     }
 
+    /// Saving the rows of a materialized view is a query, which can run code.
     fn remove(&self) -> String {
         let step = if self.is_routine {
             "drop routine"
         } else {
             "drop"
         };
-        self.delegate(step).unwrap_or_else(|| self.removal.clone())
+        self.delegate(step)
+            .unwrap_or_else(|| match self.rows_table {
+                Some(_) => self.sandbox.wrap(&self.removal),
+                None => self.removal.clone(),
+            })
     }
 
     fn refresh(&self) -> String {
@@ -156,21 +181,17 @@ impl LiftedObject {
 
     /// Drops the saved rows if the view has them all again. Returns whether it did.
     async fn drop_saved_rows(&self, client: &Client, table: &str) -> Result<bool, Failure> {
-        // Another owner can make either name stand for a view that runs its code.
-        if !self.is_trusted {
+        if !self.is_filled {
             return Ok(false);
         }
         let select = |name| format!("SELECT format('%s', ROW(t.*)) COLLATE \"C\" FROM {name} t");
-        let lost = format!(
-            "{} EXCEPT ALL {} LIMIT 1",
-            select(table),
-            select(&self.name)
+        let (saved, present) = (select(table), select(&self.name));
+        let block = format!(
+            "BEGIN IF EXISTS ({saved} EXCEPT ALL {present}) THEN RAISE no_data_found; END IF;
+             DROP TABLE {table}; END"
         );
-        let is_covered = client.query_typed(&lost, &[]).await?.is_empty();
-        if is_covered {
-            client.batch_execute(&format!("DROP TABLE {table}")).await?;
-        }
-        Ok(is_covered)
+        let drop = self.sandbox.wrap(&format!("DO {}", literal(&block)));
+        Ok(attempt(client, &drop).await?.is_none())
     }
 
     /// The report of a view that is still dropped.
@@ -185,12 +206,13 @@ impl LiftedObject {
     /// The report of a view that is back without its former rows.
     fn report_rows(&self, commit_lsn: Lsn) -> Option<DdlReport> {
         let table = self.rows_table.as_ref()?;
-        let (sql, next) = match self.missing_membership {
-            Some(_) => (self.refresh(), "To fill the view, run as its owner"),
-            None => (
+        let (sql, next) = if self.is_filled {
+            (
                 format!("DROP TABLE {table}"),
                 "The view was refreshed. If they can go, run",
-            ),
+            )
+        } else {
+            (self.refresh(), "To fill the view, run as its owner")
         };
         let reason = format!("table {table} has the former rows. {next}: {sql};");
         let object = format!("the content of local view {}", self.name);
@@ -209,15 +231,6 @@ pub struct LiftedViews {
     replaced: Vec<LiftedObject>,
 }
 
-/// The server's list of the objects in a statement's way, if that is why it failed.
-pub fn find_dependents(refusal: &DbError) -> Option<&str> {
-    let codes = [
-        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-        SqlState::FEATURE_NOT_SUPPORTED,
-    ];
-    refusal.detail().filter(|_| codes.contains(refusal.code()))
-}
-
 /// Whether the error can be that of an index which lacks a function, an operator or a cast.
 pub fn may_be_misfit(refusal: &DbError) -> bool {
     let codes = [
@@ -232,16 +245,20 @@ pub fn may_be_misfit(refusal: &DbError) -> bool {
 }
 
 impl LiftedViews {
-    /// Drops the views and routines among the [`find_dependents`], and those that use them. Returns
-    /// false if there is none, or if another kind of object needs one.
-    pub async fn lift(&mut self, client: &Client, dependents: &str) -> Result<bool, Failure> {
-        let mut views = Vec::new();
-        for row in client.query(BLOCKING_VIEWS, &[&dependents]).await? {
+    /// Drops the views and routines that are in the statement's way, and those that use them.
+    /// Returns false if there is none, or if another kind of object needs one.
+    pub async fn lift(
+        &mut self,
+        client: &Client,
+        statement: BlockedStatement<'_>,
+    ) -> Result<bool, Failure> {
+        let (blockers, mut views) = (statement.list_blockers(client).await?, Vec::new());
+        for row in client.query(BLOCKING_VIEWS, &[&blockers]).await? {
             let (oid, is_routine): (u32, bool) = (row.try_get("oid")?, row.try_get("is_routine")?);
             let select = if is_routine {
-                DESCRIBE_ROUTINE
+                DESCRIBE_ROUTINE.as_str()
             } else {
-                DESCRIBE_VIEW
+                DESCRIBE_VIEW.as_str()
             };
             if let Some(row) = client.query_opt(select, &[&oid]).await? {
                 views.push(LiftedObject::from_row(&row, oid, is_routine)?);
@@ -251,10 +268,15 @@ impl LiftedViews {
             return Ok(false);
         }
         let lacking = views.iter().find_map(LiftedObject::refuse_owner);
-        if let Some(stop) = &lacking
-            && (client.query_opt(HAS_FUNCTION, &[&VIEWS_SCHEMA]).await?).is_none()
-        {
-            return Err(Failure::Definite(stop.clone()));
+        if let Some(stop) = &lacking {
+            let function = client
+                .query_opt(FIND_FUNCTION, &[&VIEWS_SCHEMA, &*RUN_IN_SANDBOX])
+                .await?
+                .ok_or_else(|| Failure::Definite(stop.clone()))?;
+            let has_sandbox: bool = function.try_get("has_sandbox")?;
+            for view in &mut views {
+                view.stays_dropped = !has_sandbox && view.missing_membership.is_some();
+            }
         }
         let removals = Vec::from_iter(views.iter().rev().map(LiftedObject::remove));
         if let Some(refusal) = attempt(client, &removals.join("; ")).await? {
@@ -274,6 +296,29 @@ impl LiftedViews {
         Ok(true)
     }
 
+    /// Drops the other tables' constraints and indexes whose expressions PostgreSQL would evaluate
+    /// as the apply role when the column's type changes. Without a column, the table loses a
+    /// partition. The names are quoted.
+    pub async fn lift_rechecked(
+        &mut self,
+        client: &Client,
+        table: &str,
+        column: Option<&str>,
+    ) -> Result<(), Failure> {
+        for row in client
+            .query(RECHECKED_PARTS.as_str(), &[&table, &column])
+            .await?
+        {
+            let part = LiftedObject::from_row(&row, row.try_get("oid")?, false)?;
+            if let Some(stop) = part.refuse_owner() {
+                return Err(Failure::Definite(stop));
+            }
+            client.batch_execute(&part.removal).await?;
+            self.views.push(part);
+        }
+        Ok(())
+    }
+
     /// Drops an index that does not fit the new type of a column, which is why all `statements` of
     /// that change fail. Returns false if there is none. The names are quoted.
     ///
@@ -286,7 +331,9 @@ impl LiftedViews {
         column: &str,
         statements: &[String],
     ) -> Result<bool, Failure> {
-        let rows = client.query(PLAIN_INDEXES, &[&table, &column]).await?;
+        let rows = client
+            .query(PLAIN_INDEXES.as_str(), &[&table, &column])
+            .await?;
         if rows.is_empty() {
             return Ok(false);
         }
@@ -314,9 +361,9 @@ impl LiftedViews {
     }
 
     /// Creates the objects that fit the present schema. The others may fit after a later change.
-    pub async fn restore(&mut self, client: &Client) -> Result<(), Failure> {
+    pub async fn restore(&mut self, client: &Client, trusted: &[String]) -> Result<(), Failure> {
         for mut view in std::mem::take(&mut self.views) {
-            if let Some(obstacle) = view.create(client).await? {
+            if let Some(obstacle) = view.create(client, trusted).await? {
                 view.obstacle = obstacle;
                 self.views.push(view);
             } else if let Some(table) = &view.rows_table
@@ -346,15 +393,4 @@ async fn list_errors(client: &Client, statements: &[String]) -> Result<Vec<Strin
         }
     }
     Ok(messages)
-}
-
-/// One line with the server's message, unless that can quote a row's value. [`RUN_STEP`] reads
-/// no row.
-fn describe_obstacle(refusal: &DbError, is_delegated: bool) -> String {
-    match refusal.code().code() {
-        code if code.starts_with("42") && (is_delegated || refusal.where_().is_none()) => {
-            refusal.message().replace('\n', " ")
-        }
-        code => format!("the subscriber refused it with SQLSTATE {code}"),
-    }
 }

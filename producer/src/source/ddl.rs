@@ -14,7 +14,9 @@ use tokio_postgres::types::Type;
 use walbraid_schemas::avro::fingerprint;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::inventory::TableTrail;
+use walbraid_schemas::sql::mentions::expand_mentions;
 use walbraid_schemas::sql::quote;
+use walbraid_schemas::sql::restricted_calls::expand_restricted_calls;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::{Error, Sql, SqlState};
 
@@ -200,7 +202,8 @@ fn script() -> String {
         )
     };
     let objects = with_result_types(walbraid_catalog::listed_objects());
-    let mut script = walbraid_catalog::expand_mentions(SCRIPT).replace("{objects}", &objects);
+    let mut script =
+        expand_restricted_calls(&expand_mentions(SCRIPT)).replace("{objects}", &objects);
     for (class, query) in walbraid_catalog::listed_parts() {
         script = script.replace(&format!("{{listed {class}}}"), &with_result_types(query));
     }

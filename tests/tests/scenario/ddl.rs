@@ -3,6 +3,7 @@
 mod access;
 pub(crate) mod capture;
 mod cascade;
+mod code;
 pub(crate) mod commands;
 mod copies;
 mod index_builds;

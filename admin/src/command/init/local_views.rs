@@ -5,7 +5,7 @@
 //! it only warns, because a membership in the views' owners does as well.
 
 use walbraid_schemas::sql::quote::identifier;
-use walbraid_subscriber::local_views::{DESCRIBE_VIEW, RUN_STEP, VIEWS_SCHEMA};
+use walbraid_subscriber::local_views::{DESCRIBE_ROUTINE, DESCRIBE_VIEW, RUN_STEP, VIEWS_SCHEMA};
 
 use super::definer::DefinerFunction;
 use crate::servers::script::dollar_quote;
@@ -28,8 +28,9 @@ const REFUSAL: &str =
 /// A statement that creates the function and lets `role` call it.
 pub(super) fn create_function(role: &str) -> String {
     let variables = format!(
-        "DECLARE description text := {};\n",
-        dollar_quote(DESCRIBE_VIEW)
+        "DECLARE view_description text := {};\nroutine_description text := {};\n",
+        dollar_quote(&DESCRIBE_VIEW),
+        dollar_quote(&DESCRIBE_ROUTINE)
     );
     let parameters = "step text, view_id oid";
     let definition = FUNCTION.define(parameters, SETTINGS, &variables, RUN_STEP.trim_end());

@@ -21,6 +21,7 @@ use super::replicated::ReplicatedDdl;
 use crate::config::Config;
 use crate::operator::options::SchemaApplyArgs;
 use crate::operator::{Operator, confirm};
+use crate::schema::ddl::refreshes;
 use crate::schema::ddl::reports;
 use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{
@@ -364,9 +365,17 @@ impl ApplyCommand<'_> {
         for text in &left {
             self.operator.report(&format!("-- left: {text}"));
         }
+        let subscriber = &self.migration.servers.subscriber;
+        let views = refreshes::request_missing(self.config, subscriber, comparison).await?;
+        if views > 0 {
+            (self.operator).report(&format!(
+                "-- materialized views that the consumer fills: {views}"
+            ));
+        }
         let is_equal = left.is_empty() && deferred.is_empty();
         let is_obsolete = |report: &DdlReport| {
-            reports::is_settled(report, is_equal) || self.options.forget_reports
+            let is_settled = reports::is_settled(report, is_equal) || self.options.forget_reports;
+            is_settled && !report.is_refresh()
         };
         let (obsolete, mut open): (Vec<_>, Vec<_>) =
             (self.replicated.reports.iter().cloned()).partition(is_obsolete);

@@ -49,8 +49,8 @@ pub(super) fn runnable(plan: &MigrationPlan) -> impl Iterator<Item = &MigrationS
 /// The SQL of a step that the consumer runs.
 pub(super) fn deferred_sql(step: &MigrationStep) -> String {
     match step.object.kind {
-        ObjectKind::Routine => format!("SET LOCAL check_function_bodies = off; {}", step.sql),
-        _ => step.sql.clone(),
+        ObjectKind::Routine => format!("SET LOCAL check_function_bodies = off; {}", step.confine()),
+        _ => step.confine(),
     }
 }
 

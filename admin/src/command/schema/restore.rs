@@ -27,6 +27,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::ResyncArgs;
 use crate::schema::ddl::catch_up::{SettledComparison, read_last_change};
+use crate::schema::ddl::refreshes;
 use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison, SchemaPosition};
 use crate::servers::subscriber::fan_out;
@@ -167,6 +168,8 @@ impl<'a> SchemaRestorer<'a> {
         runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));
         self.migrate().await?;
         self.require_essentials(&self.comparison.plan(self.migration.allows_drop))?;
+        let subscriber = &self.migration.servers.subscriber;
+        refreshes::request_missing(self.config, subscriber, &self.comparison).await?;
         let describe = |step: &MigrationStep| {
             let mut statement = DeferredStatement::new(step, &self.comparison.source);
             statement.sql = deferred_sql(step);

@@ -14,16 +14,40 @@ use super::publishing::advise_script;
 use super::{SetupRun, table_sync};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::operator::options::SqlServer;
+use crate::operator::options::{SetupArgs, SqlServer};
+use crate::schema::ddl::row_code;
 use crate::schema::schema_map::SchemaMapSurvey;
 use crate::servers::publisher::relations::fate::GapCause;
 use crate::servers::publisher::relations::gaps::RowGap;
-use crate::servers::session::Session;
+use crate::servers::session::{self, Session};
 use crate::servers::startup::same_database;
 use crate::servers::subscriber::fan_out::JoinableStream;
 use crate::servers::subscriber::unknown_stream;
 use crate::servers::{stream_slot, subscriber};
 use crate::stream::recovery::emptying::advise_reuse;
+
+/// Fails if a new stream would let a role's code run with more privileges than its own. Any other
+/// obstacle is left to the checks that follow.
+pub(super) async fn refuse_untrusted_code(
+    config: &Config,
+    options: &SetupArgs,
+    publisher: &Session,
+) -> Result<(), Stop> {
+    let copies_code = config.consumer.replication.replicates_ddl || options.create_schema.is_some();
+    if !copies_code || !config.sides.subscriber || options.is_reversal || options.for_clone {
+        return Ok(());
+    }
+    let subscriber = session::subscriber(config, "walbraid setup").await?;
+    if subscriber::has_foreign_schema(&subscriber).await? {
+        return Ok(());
+    }
+    let known = streams::find_if_installed(&subscriber, &config.stream).await?;
+    if matches!(known, Some((_, true))) {
+        return Ok(());
+    }
+    let found = row_code::find_untrusted(config, publisher, &subscriber).await?;
+    row_code::refuse(config, &found).map_or(Ok(()), Err)
+}
 
 impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.

@@ -7,12 +7,11 @@
 use walbraid_producer::log::topic;
 use walbraid_producer::source::facts;
 use walbraid_schemas::error::finding::Finding;
-use walbraid_schemas::process::shell::shell_word;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
 use super::before::{self, report_warning};
-use crate::command::init::discovery::{ApplicationRoles, assume_request};
+use crate::command::init::discovery::assume_request;
 use crate::command::init::request::SqlRequest;
 use crate::command::init::{grants, publication, script};
 use crate::config::{Config, KeylessTables};
@@ -172,38 +171,4 @@ pub(super) fn advise_script(mut stop: Stop, server: SqlServer) -> Stop {
     );
     append_sentence(&mut stop.hint, &advice);
     stop
-}
-
-/// Names the owners whose later code the subscriber would not get.
-pub(super) async fn warn_of_untrusted_owners(
-    config: &Config,
-    publisher: &Session,
-    operator: &dyn Operator,
-) -> Result<(), Stop> {
-    let options = &config.consumer.replication;
-    let request = SqlRequest::for_own_publication(config);
-    let Some(request) = request.filter(|_| options.replicates_ddl && config.sides.subscriber)
-    else {
-        return Ok(());
-    };
-    let roles = ApplicationRoles::read(publisher, request.list_chosen_schemas()).await;
-    let mut owners = roles.or_stop("publisher")?.owners;
-    owners.retain(|owner| !options.trusted_roles.contains(owner));
-    if !owners.is_empty() {
-        let message = format!(
-            "the later code of these untrusted roles are only reported: {}",
-            list(&owners)
-        );
-        let all = [&options.trusted_roles[..], &owners[..]].concat().join(",");
-        let hint = format!(
-            "Their functions, views and triggers would run as the role in subscriber.url. If you \
-             trust them with that, set \"ddl.trusted_roles\", or WALBRAID_DDL_TRUSTED_ROLES={}.",
-            shell_word(&all)
-        );
-        report_warning(
-            operator,
-            &Finding::warning("publisher: trusted roles", message, hint),
-        );
-    }
-    Ok(())
 }

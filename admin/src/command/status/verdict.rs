@@ -3,6 +3,8 @@
 //! Invariant: a stream is healthy only if every server that it has was queried and answered, and
 //! no problem was found. Committed work that has waited longer than the limit is a problem.
 
+mod contents;
+
 use std::time::Duration;
 
 use indicatif::HumanBytes;
@@ -16,7 +18,6 @@ use super::lane::LaneReport;
 use super::report::StreamReport;
 use super::stage_state::StageState;
 use crate::command::status::health::StreamHealth;
-use crate::schema::drift::DRIFT_HINT;
 use crate::servers::subscriber::delay::describe_delay;
 use crate::servers::table_sync::copy_targets::{count, list};
 use crate::servers::write_watch;
@@ -138,6 +139,7 @@ impl StreamVerdict {
             verdict.remarks.push(format!("delayed by {delay}"));
         }
         verdict.judge_tables(report);
+        verdict.judge_reports(report);
         verdict.judge_publications(report);
         verdict.judge_drift(report);
         verdict.judge_write_watch(report);
@@ -357,47 +359,6 @@ impl StreamVerdict {
         }
     }
 
-    fn judge_tables(&mut self, report: &StreamReport<'_>) {
-        let Some(subscriber) = &report.subscriber else {
-            return;
-        };
-        let mut marked = Vec::from_iter(subscriber.marks.iter().map(|mark| &mark.table));
-        marked.sort();
-        marked.dedup();
-        let unfinished = subscriber.copies.unfinished();
-        let failing = unfinished.iter().filter(|one| one.error.is_some()).count();
-        // A copy that waits for a standby's replay has an error too.
-        let state = match report.standby {
-            Some(_) => "waiting or failing",
-            None => "failing",
-        };
-        let failed = subscriber.copies.failed_statements().count();
-        for (number, title) in [
-            (marked.len(), format!("{} out of sync", count(marked.len()))),
-            (failing, format!("{state} copy of {}", count(failing))),
-            (failed, count_of(failed, "failed schema statement")),
-        ] {
-            if number > 0 {
-                self.add(ProblemKind::Incomplete, title, None);
-            }
-        }
-        let left = subscriber.copies.statements_left();
-        let reports = subscriber.reports.iter().filter(|one| !one.is_drift());
-        let (views, changes): (Vec<_>, Vec<_>) = reports.partition(|one| one.is_set_aside());
-        for (number, noun, rest) in [
-            (unfinished.len(), "table", "still to copy"),
-            (left, "index or constraint statement", "left"),
-            (changes.len(), "schema change", "not replicated"),
-            (views.len(), "report", "on local objects"),
-            (subscriber.schema_notes.len(), "note", "on the schema"),
-        ] {
-            if number > 0 {
-                self.remarks
-                    .push(format!("{} {rest}", count_of(number, noun)));
-            }
-        }
-    }
-
     fn judge_publications(&mut self, report: &StreamReport<'_>) {
         let publisher = report.publisher.as_ref();
         for gap in publisher.iter().flat_map(|one| &one.gaps) {
@@ -414,40 +375,6 @@ impl StreamVerdict {
         match empty.describe_mistake(report.config) {
             Some(stop) => self.add(ProblemKind::Incomplete, title, Some(Reason::from(&stop))),
             None => self.remarks.push(title.to_owned()),
-        }
-    }
-
-    fn judge_drift(&mut self, report: &StreamReport<'_>) {
-        let drift = report.list_drift();
-        if let Some(first) = drift.first() {
-            let predicate = if first.is_unseen() {
-                "changed on the publisher without an event trigger"
-            } else {
-                &first.reason
-            };
-            let reason = Reason {
-                message: format!("{} {predicate}", first.object),
-                detail: None,
-                hint: Some(DRIFT_HINT.to_owned()),
-            };
-            let title = format!("schema drift in {}", count_of(drift.len(), "object"));
-            self.problems.push(StreamProblem {
-                kind: ProblemKind::Incomplete,
-                title,
-                reason: Some(reason),
-                cause: None,
-                is_listed: true,
-            });
-        }
-        let failure = (report.subscriber.as_ref()).and_then(|one| one.drift_failure.as_ref());
-        // A publisher that has not answered is a problem of its own.
-        if let Some(failure) = failure.filter(|_| report.publisher.is_some()) {
-            let reason = Some(Reason::of(failure.as_str()));
-            self.add(
-                ProblemKind::Unknown,
-                "the schemas were not compared",
-                reason,
-            );
         }
     }
 

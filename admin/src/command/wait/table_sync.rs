@@ -105,6 +105,7 @@ impl PendingCopies {
         let awaited = match (tables.first(), tables.len()) {
             (Some(table), 1) => Some(format!("the copy of table {table}")),
             (Some(_), number) => Some(format!("the copies of {number} tables")),
+            (None, _) if progress.refreshes > 0 => Some("its materialized views".to_owned()),
             (None, _) => (progress.statements_left() > 0).then(|| "its index builds".to_owned()),
         };
         let has_copies =

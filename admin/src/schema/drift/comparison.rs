@@ -16,6 +16,7 @@ use super::FINDINGS_MAX;
 use super::judgment::{DriftRules, ObjectDrift, ReportIndex};
 use crate::config::Config;
 use crate::schema::ddl::catch_up::read_last_change;
+use crate::schema::ddl::row_code;
 use crate::schema::schema_diff::survey::SchemaSurvey;
 use crate::schema::schema_diff::{SchemaComparer, UncomparedObject};
 use crate::servers::session::{self, OrStop, Session};
@@ -106,7 +107,11 @@ impl DriftComparison {
         let lanes = StreamState::read_lanes(subscriber, &config.stream).await?;
         let target = WalTarget::read(publisher, &lanes).await?;
         let is_being_built = is_being_built(config, subscriber).await?;
-        let (suspects, mut notes) = rules.find_drift(&outcome, is_being_built);
+        let (mut suspects, mut notes) = rules.find_drift(&outcome, is_being_built);
+        if config.consumer.replication.replicates_ddl {
+            let code = row_code::find_untrusted(config, publisher, subscriber).await?;
+            suspects.extend(row_code::report(&code));
+        }
         notes.extend(outcome.uncompared.iter().map(note_uncompared));
         notes.truncate(FINDINGS_MAX);
         if !suspects.is_empty() {

@@ -19,6 +19,7 @@ use super::comparison::{APPLICATION, DriftComparison, DriftSurvey, is_being_buil
 use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
 use crate::schema::ddl::catch_up::read_last_change;
+use crate::schema::ddl::reports;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget};
@@ -244,6 +245,10 @@ impl DriftMonitor<'_> {
             }
         }
         clear_reports(subscriber, stream, &obsolete).await?;
+        let is_settled =
+            |one: &&DdlReport| one.is_harmful() && reports::is_settled(one, comparison.are_equal);
+        let settled = Vec::from_iter(input.reports.iter().filter(is_settled).cloned());
+        clear_reports(subscriber, stream, &settled).await?;
         if self.sightings.is_empty() && !obsolete.is_empty() {
             tracing::info!(
                 event = "schema_drift_ended",

@@ -9,14 +9,17 @@ use walbraid_catalog::{
     CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
 };
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sql::quote::literal;
+use walbraid_schemas::sql::quote::{identifier, literal};
+use walbraid_schemas::sql::sandbox::{Sandbox, may_lack_privilege};
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::local_views::{LiftedViews, find_dependents};
+use walbraid_subscriber::local_views::{BlockedStatement, LiftedViews, may_be_blocked};
+use walbraid_subscriber::row_code::list_trusted;
 use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 
 use super::translation::locate_object;
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
+use crate::servers::session::OrStop;
 use crate::servers::write_watch;
 
 /// Statements after which a transaction ends. Far more would overflow the server's lock table.
@@ -115,21 +118,33 @@ impl StepExecutor<'_> {
         for step in batch {
             copied.extend(self.tables_to_copy(step).await?);
         }
-        // The server's lists of the objects that were in a step's way.
-        let (mut obstacles, mut attempts) = (Vec::<String>::new(), 1);
-        let mut views = loop {
+        let trusted = &self.config.consumer.replication.trusted_roles;
+        let trusted = list_trusted(subscriber, trusted)
+            .await
+            .or_stop("subscriber")?;
+        // The steps that the subscriber's own objects may have made fail.
+        let (mut blocked, mut attempts) = (Vec::<&MigrationStep>::new(), 1);
+        let mut views = 'attempts: loop {
             subscriber.run(BEGIN).await?;
             write_watch::claim_writes(subscriber, &self.config.stream).await?;
             let mut views = LiftedViews::default();
-            for dependents in &obstacles {
-                views.lift(subscriber, dependents).await?;
-            }
-            let (step, error) = match self.try_batch(batch).await {
-                Ok(emptied) => {
+            let may_lift = |step: &MigrationStep| {
+                blocked.contains(&step)
+                    || is_retype(step)
+                    || self.find_losing_parent(step).is_some()
+            };
+            let (mut parts, mut emptied) = (batch.chunk_by(|_, next| !may_lift(next)), Vec::new());
+            let (step, error) = loop {
+                let Some(part) = parts.next() else {
                     copied.extend(emptied);
-                    break views;
+                    break 'attempts views;
+                };
+                self.lift_obstacles(part[0], blocked.contains(&part[0]), &mut views)
+                    .await?;
+                match self.try_batch(part, &trusted).await {
+                    Ok(tables) => emptied.extend(tables),
+                    Err(failure) => break failure,
                 }
-                Err(failure) => failure,
             };
             let is_lock = [
                 SqlState::LOCK_NOT_AVAILABLE,
@@ -137,14 +152,16 @@ impl StepExecutor<'_> {
             ];
             let is_lock = error.code().is_some_and(|code| is_lock.contains(code));
             let is_open = subscriber.batch_execute("ROLLBACK").await.is_ok();
-            let dependents = error.as_db_error().and_then(find_dependents);
-            match dependents.filter(|new| !obstacles.iter().any(|old| old == new)) {
-                Some(dependents) if is_open => obstacles.push(dependents.to_owned()),
-                _ if is_open && is_lock && attempts < LOCK_ATTEMPTS => attempts += 1,
-                _ => return Ok(Err((step, error))),
+            let is_blocked = error.as_db_error().is_some_and(may_be_blocked);
+            if is_open && is_blocked && !blocked.contains(&step) {
+                blocked.push(step);
+            } else if is_open && is_lock && attempts < LOCK_ATTEMPTS {
+                attempts += 1;
+            } else {
+                return Ok(Err((step, error)));
             }
         };
-        views.restore(subscriber).await?;
+        views.restore(subscriber, &trusted).await?;
         for report in views.set_aside(Lsn::INVALID) {
             report.store(subscriber, &self.config.stream).await?;
             tracing::warn!(event = "ddl_reported", "{report}");
@@ -154,10 +171,49 @@ impl StepExecutor<'_> {
         Ok(Ok(copied))
     }
 
+    /// Takes the subscriber's own objects out of the way of a step: those that it would check again
+    /// as the session's role, and if it `is_blocked`, the views and routines that prevent it.
+    async fn lift_obstacles(
+        &self,
+        step: &MigrationStep,
+        is_blocked: bool,
+        views: &mut LiftedViews,
+    ) -> Result<(), Stop> {
+        let subscriber = &self.servers.subscriber;
+        let Some(object) = (self.target.get(&step.object)).or(self.source.get(&step.object)) else {
+            return Ok(());
+        };
+        let table = object.notes.get("table").unwrap_or(&object.id.name);
+        let column = is_retype(step).then(|| object.note("local"));
+        if column.is_some() {
+            views.lift_rechecked(subscriber, table, column).await?;
+        } else if let Some(parent) = self.find_losing_parent(step) {
+            views.lift_rechecked(subscriber, parent, None).await?;
+        }
+        let statement = match step.object.kind {
+            _ if !is_blocked => return Ok(()),
+            _ if step.action == StepAction::Drop => BlockedStatement::Drop(&step.sql),
+            ObjectKind::Column | ObjectKind::Table | ObjectKind::Composite => {
+                BlockedStatement::Change { table, column }
+            }
+            _ => return Ok(()),
+        };
+        views.lift(subscriber, statement).await?;
+        Ok(())
+    }
+
+    /// The table from which the step detaches a partition.
+    fn find_losing_parent(&self, step: &MigrationStep) -> Option<&str> {
+        let old = self.target.get(&step.object);
+        old.filter(|_| alters(step, PARTITION_FACTS))?
+            .fact("partition of")
+    }
+
     /// Returns the partitions that it had to empty.
     async fn try_batch<'s>(
         &self,
         batch: &[&'s MigrationStep],
+        trusted: &[String],
     ) -> Result<Vec<TableName>, StepFailure<'s>> {
         let (subscriber, mut emptied) = (&self.servers.subscriber, Vec::new());
         let (mut queued, mut permitted) = (Vec::new(), BTreeSet::new());
@@ -172,11 +228,16 @@ impl StepExecutor<'_> {
             if step.object.kind == ObjectKind::Schema {
                 permitted.clear();
             }
-            if let Some(sql) = self.write_as_owner(step) {
+            let sandbox = step.sandbox.clone().map(|sandbox| Sandbox {
+                trusted_roles: trusted.to_vec(),
+                ..sandbox
+            });
+            if let Some(sandbox) = &sandbox
+                && fallbacks.iter().all(Option::is_none)
+            {
                 self.run_queued(&mut queued).await?;
-                if self.try_as_owner(&sql).await.map_err(failed)? {
-                    continue;
-                }
+                self.run_confined(step, sandbox).await.map_err(failed)?;
+                continue;
             }
             let assignment = self.find_assignment(step);
             if let Some(assignment) = assignment.filter(|one| !permitted.contains(one)) {
@@ -192,7 +253,8 @@ impl StepExecutor<'_> {
                 continue;
             }
             self.run_queued(&mut queued).await?;
-            let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
+            let sql = sandbox.map_or_else(|| step.sql.clone(), |one| one.wrap(&step.sql));
+            let guarded = format!("SAVEPOINT cast_values; {sql}");
             let mut result = subscriber.batch_execute(&guarded).await;
             for fallback in fallbacks.iter().flatten() {
                 if result.as_ref().is_err_and(is_value_error) {
@@ -217,21 +279,43 @@ impl StepExecutor<'_> {
         outcomes.try_for_each(|(step, result)| result.map_err(|error| (step, error)))
     }
 
-    /// The SQL that creates the step's extension as its owner.
-    fn write_as_owner(&self, step: &MigrationStep) -> Option<String> {
-        let created = (self.source.get(&step.object)).filter(|_| step.action == StepAction::Create);
-        created?.create_as_owner_sql(&step.sql)
-    }
-
-    /// Returns false if the owner may not run `sql`.
-    async fn try_as_owner(&self, sql: &str) -> Result<bool, tokio_postgres::Error> {
+    /// Runs a step in its sandbox. If a privilege is lacking there, the session's role runs it for a
+    /// trusted owner, and installs an extension, whose script is not its owner's code.
+    async fn run_confined(
+        &self,
+        step: &MigrationStep,
+        sandbox: &Sandbox,
+    ) -> Result<(), tokio_postgres::Error> {
         let subscriber = &self.servers.subscriber;
-        let as_owner = format!("SAVEPOINT as_owner; {sql}");
-        if subscriber.batch_execute(&as_owner).await.is_ok() {
-            return Ok(true);
+        let confined = format!(
+            "SAVEPOINT confined; {}; RELEASE confined",
+            sandbox.wrap(&step.sql)
+        );
+        let Err(error) = subscriber.batch_execute(&confined).await else {
+            return Ok(());
+        };
+        let object = self.source.get(&step.object);
+        let mut wholes = object
+            .into_iter()
+            .flat_map(|one| self.source.list_wholes(one));
+        let owner = wholes.find_map(|one| one.fact("owner"));
+        let may_bypass = step.object.kind == ObjectKind::Extension
+            || owner.is_some_and(|owner| {
+                sandbox
+                    .trusted_roles
+                    .iter()
+                    .any(|role| identifier(role) == owner)
+            });
+        if !may_bypass
+            || !error
+                .code()
+                .is_some_and(|code| may_lack_privilege(code.code()))
+        {
+            return Err(error);
         }
-        subscriber.batch_execute("ROLLBACK TO as_owner").await?;
-        Ok(false)
+        let bypass = sandbox.bypass(&step.sql);
+        (subscriber.batch_execute(&format!("ROLLBACK TO confined; RELEASE confined; {bypass}")))
+            .await
     }
 
     fn find_assignment(&self, step: &MigrationStep) -> Option<OwnerAssignment<'_>> {
@@ -385,6 +469,10 @@ impl StepExecutor<'_> {
     }
 }
 
+fn is_retype(step: &MigrationStep) -> bool {
+    step.object.kind == ObjectKind::Column && alters(step, &["type"])
+}
+
 pub(super) fn alters(step: &MigrationStep, facts: &[&str]) -> bool {
     matches!(&step.action, StepAction::Alter(fact) if facts.contains(&fact.as_str()))
 }
@@ -392,8 +480,11 @@ pub(super) fn alters(step: &MigrationStep, facts: &[&str]) -> bool {
 fn split_batches(mut steps: &[MigrationStep]) -> impl Iterator<Item = &[MigrationStep]> {
     std::iter::from_fn(move || {
         let timing = steps.first()?.timing;
+        let mut confined = 0;
         let ends_batch = |(place, pair): (usize, &[MigrationStep])| {
-            let is_full = place >= BATCH_STEPS || timing == StepTiming::Late;
+            // A sandbox leaves the locks of about ten objects.
+            confined += usize::from(pair[0].sandbox.is_some());
+            let is_full = place + 10 * confined >= BATCH_STEPS || timing == StepTiming::Late;
             pair[1].timing != timing || is_full && pair[0].object != pair[1].object
         };
         let length = steps.windows(2).enumerate().position(ends_batch);

@@ -9,10 +9,10 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Error, Row, SimpleQueryMessage};
 use walbraid_catalog::{
     CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
-    SchemaBuilder, SchemaTranslator, expand_mentions, objects_without_queries, pair_values,
-    select_piece,
+    SchemaBuilder, SchemaTranslator, objects_without_queries, pair_values, select_piece,
 };
 use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sql::mentions::expand_mentions;
 use walbraid_wire::LISTING_MAX_ATTEMPTS;
 
 use crate::servers::session::Session;

@@ -6,6 +6,7 @@ use indicatif::{DecimalBytes, HumanCount, HumanDuration};
 use walbraid_consumer::table_sync::index_builds::read_pending_indexes;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
 use walbraid_schemas::Stop;
+use walbraid_subscriber::store::reports::count_refreshes;
 use walbraid_subscriber::store::table_sync::read_unready_progress;
 
 use self::index::IndexProgress;
@@ -20,6 +21,8 @@ pub struct CopyProgress {
     pub statements: Vec<Deferred>,
     /// The indexes that some of those statements build beside the stream.
     pub indexes: Vec<IndexProgress>,
+    /// The number of materialized views that await a refresh.
+    pub refreshes: usize,
 }
 
 impl CopyProgress {
@@ -51,6 +54,7 @@ impl CopyProgress {
             omitted: 0,
             statements,
             indexes,
+            refreshes: count_refreshes(subscriber, stream).await?,
         })
     }
 
@@ -76,9 +80,10 @@ impl CopyProgress {
         tables
     }
 
-    /// Whether a table is not ready, or a statement has yet to run.
+    /// Whether a table is not ready, or a statement or a refresh has yet to run.
     pub(crate) fn has_work(&self) -> bool {
-        self.tables.iter().any(|one| one.state != State::Ready) || self.statements_left() > 0
+        self.tables.iter().any(|one| one.state != State::Ready)
+            || self.statements_left() + self.refreshes > 0
     }
 
     /// The number of statements that have neither run nor failed.

@@ -34,13 +34,12 @@ impl AccessPlanner<'_> {
 
     pub(super) fn plan_revocations(&self, rules: &HeldRules<'_>) -> Vec<RestrictionStep> {
         let holder = rules.holder;
-        let is_closed = self.closed.contains(&holder.address.1);
         let exempt = [&self.command.rules.role, &rules.subject.owner];
         let mut lowered: BTreeMap<(bool, &String), [BTreeSet<PrivilegeGrant>; 2]> = BTreeMap::new();
         for (grant, grantor) in &holder.grants {
-            let now = find_level(&rules.now.grants, grant).filter(|_| !is_closed);
+            let now = find_level(&rules.now.grants, grant);
             let is_limited = match rules.former {
-                _ if rules.is_created || is_closed => self.is_publishers(grant),
+                _ if rules.is_created => self.is_publishers(grant),
                 // A former owner had every privilege.
                 Some(former) => {
                     find_level(&former.grants, grant) > now
@@ -83,7 +82,7 @@ impl AccessPlanner<'_> {
     /// owner. This applies those of both, for the roles that the publisher lacks.
     pub(super) fn plan_default_grants(&self, rules: &HeldRules<'_>, plan: &mut CommandPlan) {
         let holder = rules.holder;
-        if !rules.is_created || self.closed.contains(&holder.address.1) {
+        if !rules.is_created {
             return;
         }
         let missing = holder.default_grants.iter().filter(|grant| {
@@ -117,8 +116,6 @@ impl AccessPlanner<'_> {
             is_code && holder.owner != rules.subject.owner && !self.command.trusts(rules.subject);
         let refusal = if !subscriber.replicates_grants {
             Some("\"ddl.grants\" is \"report\"")
-        } else if self.closed.contains(&holder.address.1) {
-            Some("it is closed, because it differs from the publisher's or needs one that does")
         } else if is_namesake || has_other_privileges(rules.subject, holder) {
             Some("it has another owner on the subscriber")
         } else if !holder.is_managed {

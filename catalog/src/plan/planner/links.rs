@@ -19,6 +19,56 @@ fn list_parent_indexes(schema: &CatalogSchema) -> BTreeMap<&str, &CatalogObject>
         .collect()
 }
 
+/// The order in which the indexes of a partition must be created. PostgreSQL gives each index of
+/// the parent, oldest first, the oldest one that matches, and that match ignores DESC and NULLS.
+pub(super) struct AdoptionOrder<'a> {
+    wanted: BTreeMap<&'a str, &'a CatalogObject>,
+    /// The target's partitioned indexes that stay.
+    present: BTreeMap<&'a str, &'a CatalogObject>,
+}
+
+/// The place of an index in the [`AdoptionOrder`].
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum AdoptionRank<'a> {
+    /// It joins the target's index that has this OID.
+    Existing(u32),
+    /// It is or joins the new index of this name.
+    New(&'a str),
+    /// It joins none.
+    Alone,
+}
+
+impl<'a> AdoptionOrder<'a> {
+    pub(super) fn new(
+        source: &'a CatalogSchema,
+        target: &'a CatalogSchema,
+        dropped: &BTreeSet<ObjectId>,
+    ) -> Self {
+        let mut present = list_parent_indexes(target);
+        present.retain(|_, index| !dropped.contains(&index.id));
+        let wanted = list_parent_indexes(source);
+        Self { wanted, present }
+    }
+
+    /// `None` for an object that has no index.
+    pub(super) fn rank(&self, object: &'a CatalogObject) -> Option<AdoptionRank<'a>> {
+        let name = object.notes.get("index name")?;
+        let parent = object.note("parent index");
+        if let Some(existing) = self.present.get(parent) {
+            return existing
+                .note("oid")
+                .parse()
+                .ok()
+                .map(AdoptionRank::Existing);
+        }
+        match self.wanted.get(parent) {
+            Some(new) => self.rank(new),
+            None if object.notes.contains_key("partitioned") => Some(AdoptionRank::New(name)),
+            None => Some(AdoptionRank::Alone),
+        }
+    }
+}
+
 impl<'a> MigrationPlanner<'a> {
     /// Frees the tables whose type changes, and returns them. Type and table then change
     /// separately, and without CASCADE.

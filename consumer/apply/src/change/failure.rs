@@ -286,8 +286,9 @@ const RIGHT_MISSING: &str = "The transaction was not applied. Give the role the 
 
 /// What helps where a function of the user's own names another without its schema: our statements
 /// name no function that may be missing.
-pub const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog, as in native \
-     replication. Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path. If \
+pub const FUNCTION_NOT_FOUND: &str = "Functions search only those schemas of the database's \
+     search_path in which no untrusted role can create objects. \
+     Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path. If \
      the subscriber lacks the object, create it there.";
 
 /// What stands in the place of a value.

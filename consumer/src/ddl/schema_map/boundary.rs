@@ -59,13 +59,6 @@ impl StreamBoundary {
         })
     }
 
-    /// The other streams' targets, and the sources that are no target.
-    pub(in crate::ddl) fn list_outside(&self) -> Vec<&str> {
-        let sources = self.map.pairs().map(|(source, _)| source);
-        let vacated = sources.filter(|one| self.map.to_publisher(one).is_none());
-        Vec::from_iter(vacated.chain(self.foreign.keys().map(String::as_str)))
-    }
-
     /// Why the schema is closed, if it is.
     fn explain_closure(&self, schema: &str) -> Option<Stop> {
         match self.map.find_displaced(schema) {
@@ -296,7 +289,6 @@ mod tests {
             foreign,
             former_names: Vec::new(),
         };
-        assert_eq!(boundary.list_outside(), ["public", "orders"]);
         let moved = |from: &str| json!({"renames": [{"schema": from, "from": "t", "to": "t"}]});
         for (kind, schema, mut subject, expected) in [
             ("TABLE", "billing", json!({}), "applied"),

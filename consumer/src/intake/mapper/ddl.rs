@@ -420,6 +420,9 @@ impl RecordMapper {
         let session = transaction.commit(&ddl.context, end).await?;
         ddl.close();
         ddl.xids.remove(&part.xid);
+        if session.has_other_row_path {
+            return Err(end_epoch(None, outlet).await.into());
+        }
         // Only one session can use an origin, and the next transaction may be another lane's.
         let is_reusable = ddl.context.origin.is_none();
         ddl.phase = DdlPhase::Idle(is_reusable.then(|| Box::new(session)));

@@ -228,6 +228,7 @@ impl<'a> LoadCoordinator<'a> {
         if let Some(session) = self.sessions.take(context).await? {
             ddl_order::run_all(&session.sql, &mut self.sessions, context).await?;
             failed_ddl.run(&session.sql, context).await?;
+            super::refreshes::run_all(&session.sql, &self.sql, context).await?;
             self.sessions.release(session);
         }
         self.sessions.close().await;

@@ -14,6 +14,7 @@ use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin;
 use walbraid_subscriber::database::session::{SessionConfig, WriterSession};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::row_code::set_search_path_sql;
 use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
@@ -31,8 +32,9 @@ const FENCE_PAUSE: Duration = Duration::from_millis(50);
 const RELEASE_ORIGIN: &str = "SELECT pg_replication_origin_session_reset()";
 
 pub(super) const SEARCH_PATH_HINT: &str = "Functions in constraints, indexes, defaults and \
-    triggers run with search_path = pg_catalog. On the subscriber, schema-qualify the names in \
-    them or use ALTER FUNCTION ... SET search_path, and create the objects that they need.";
+    triggers search only those schemas of the database's search_path in which no untrusted role \
+    can create objects. On the subscriber, schema-qualify the names in them or use ALTER FUNCTION \
+    ... SET search_path, and create the objects that they need.";
 
 /// Opens the coordinator's session. When this returns, no earlier loader can commit.
 pub(super) async fn open_control(context: &LoaderContext) -> Result<Sql, Failure> {
@@ -226,6 +228,8 @@ async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<LoaderSes
     let name = application_name(stream, 0, "copy");
     let options = context.config.subscriber.worker();
     let sql = side_session::open_writer(&options, &name, &[("enable_seqscan", "on")]).await?;
+    let path = set_search_path_sql(&context.config.replication.trusted_roles);
+    sql.batch_execute(&path).await?;
     sql.batch_execute(&share_lock_sql(stream)).await?;
     require_owner(&sql, stream, context.owner).await?;
     if let Some(origin) = origin {
@@ -249,6 +253,7 @@ async fn open_worker(context: ReplayContext<'_>) -> Result<WriterSession, Failur
         application_name: application_name(stream, 0, "copy"),
         statement_timeout_ms: 0,
         lock_timeout_ms: 0,
+        trusted_roles: loader.config.replication.trusted_roles.clone(),
         other_lanes: None,
         shared_origins: None,
     };

@@ -35,3 +35,21 @@ pub async fn attempt(session: &Client, sql: &str) -> Result<Option<DbError>, Fai
         .await?;
     Ok(Some(refusal))
 }
+
+/// One line with the refusal of a statement that ran in a block or a sandbox. It has the server's
+/// message unless that can quote a row's value.
+pub fn describe_confined(refusal: &DbError) -> String {
+    let code = refusal.code().code();
+    let is_safe = match refusal.routine().unwrap_or_default() {
+        // walbraid's own blocks name this schema in their errors.
+        "exec_stmt_raise" => refusal.schema() == Some("walbraid"),
+        // A value was read as a name, or as SQL.
+        "RangeVarGetRelidExtended" | "regclassin" | "stringToQualifiedNameList" => false,
+        _ => code != "42601" && ["0A", "2B", "3F", "42", "55", "58"].contains(&&code[..2]),
+    };
+    if is_safe {
+        format!("{} (SQLSTATE {code})", refusal.message().replace('\n', " "))
+    } else {
+        format!("the subscriber refused it with SQLSTATE {code}")
+    }
+}

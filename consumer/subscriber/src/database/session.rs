@@ -26,6 +26,7 @@ use walbraid_wire::{
 
 use crate::database::fence::{Ownership, owned_sql, share_sql};
 use crate::database::origin::{LaneOrigins, create_sql, take_sql};
+use crate::row_code::set_search_path_sql;
 
 /// Text settings of every session that handles values. The order of day and month stays that of the
 /// database: dates of the log begin with their year, and are read alike in any.
@@ -97,6 +98,8 @@ pub struct SessionConfig {
     pub statement_timeout_ms: u64,
     /// Limit of a wait for a lock; 0 for none.
     pub lock_timeout_ms: u64,
+    /// The roles whose schemas may be in the search path of row code.
+    pub trusted_roles: Vec<String>,
     /// In a merged bundle, the lanes after the first.
     pub other_lanes: Option<Vec<Ownership>>,
     /// If several engines apply the stream: their common origins, and the row id of lane 0.
@@ -385,6 +388,8 @@ async fn pin(connection: &mut Connection, config: &SessionConfig) -> Result<Stri
         settings.push(("transaction_timeout", "0"));
     }
     connection.pin_settings(&settings).await?;
+    let path = set_search_path_sql(&config.trusted_roles);
+    connection.simple_query(&path).await?;
     // A query of its own: several statements in one are one transaction, which would still be what
     // it was when it began, read-only by default.
     let rows = connection.simple_query(SEEN).await?;

@@ -10,7 +10,7 @@ use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::published::Published;
-use crate::store::schema::state_role::select_state_roles;
+use crate::row_code::list_trusted;
 use crate::store::schema::{self, UPGRADE_HINT, VERSION};
 
 /// Objects that a finding names.
@@ -111,11 +111,7 @@ async fn find_owners(
     client.batch_execute("SET jit = off").await?;
     let mut trusted = Vec::new();
     if is_subscriber {
-        trusted.clone_from(&replication.trusted_roles);
-        // The administrator has chosen to share schema `walbraid` among this role's members.
-        for row in client.query(&select_state_roles(), &[]).await? {
-            trusted.push(row.try_get(0)?);
-        }
+        trusted = list_trusted(client, &replication.trusted_roles).await?;
     }
     let rows = client
         .query(OWNERS, &[&schemas, &names, &is_subscriber, &trusted])

@@ -1,6 +1,5 @@
--- The views and routines that the DETAIL $1 of a dependency error names, and those that use them,
--- each after what it uses. A line of the DETAIL begins with the server's own description of the
--- dependent object, in any language.
+-- The views and routines whose OIDs are in $1, and those that use them, each after what it uses.
+-- The members of an extension go only with it.
 WITH RECURSIVE part (class, id, column_number, is_routine, whole) AS MATERIALIZED (
     SELECT part.*, false, ev_class FROM pg_rewrite r, LATERAL (
         SELECT r.tableoid, r.oid, 0
@@ -11,7 +10,9 @@ WITH RECURSIVE part (class, id, column_number, is_routine, whole) AS MATERIALIZE
     UNION ALL SELECT tableoid, oid, 0, true, oid FROM pg_proc WHERE oid >= 16384 AND prokind <> 'a'
 ), blocking (is_routine, whole, depth) AS (
     SELECT is_routine, whole, 0 FROM part
-    WHERE strpos(E'\n' || $1, E'\n' || pg_describe_object(class, id, column_number) || ' ') > 0
+    WHERE whole = ANY ($1::oid[]) AND NOT EXISTS (
+        SELECT FROM pg_depend WHERE classid IN ('pg_class'::regclass, 'pg_proc'::regclass)
+            AND objid = whole AND deptype IN ('e', 'i'))
     UNION
     SELECT p.is_routine, p.whole, depth + 1 FROM blocking b, LATERAL (
         SELECT CASE WHEN b.is_routine THEN 'pg_proc'::regclass ELSE 'pg_class' END, b.whole

@@ -1,19 +1,19 @@
 -- The facts about routine $1, with the columns of describe_view.sql that its caller reads.
-SELECT name, lower(keyword) AS kind, NULL::text AS rows_table,
+SELECT name, lower(keyword) AS kind, NULL::text AS rows_table, NULL::text AS stripping, owner,
+    (SELECT nspname::text FROM pg_namespace WHERE oid = pronamespace) AS schema,
     false AS is_temporary, format('GRANT %s TO %I', owner, current_user) AS membership,
     pg_has_role(proowner, 'USAGE') AND pg_has_role(proowner, CASE
         WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
         AND has_schema_privilege(pronamespace, 'USAGE') AS may_own,
-    pg_has_role(proowner, current_user, 'USAGE') AS is_trusted,
+    {operator schemas} AS operator_schemas,
     format('DROP %s %s', keyword, name) AS removal,
     array_to_string(ARRAY[
-        'SET LOCAL check_function_bodies = off',
         -- It must not replace a routine that the migration has created.
         overlay(rtrim(pg_get_functiondef(p.oid), E'\n') PLACING 'CREATE' FROM 1 FOR 17),
         format('REVOKE ALL ON %s %s FROM %s', keyword, name, concat_ws(', ', 'PUBLIC', (
             SELECT string_agg(DISTINCT grantee::regrole::text, ', ')
             FROM pg_default_acl, aclexplode(CASE WHEN cardinality(defaclacl) > 0 THEN defaclacl END)
-            WHERE pg_get_userbyid(defaclrole) = current_user AND defaclobjtype = 'f'
+            WHERE defaclrole = proowner AND defaclobjtype = 'f'
               AND grantee NOT IN (0, defaclrole)))),
         format('ALTER %s %s OWNER TO %s', keyword, name, owner),
         'COMMENT ON ' || keyword || ' ' || name || ' IS '
@@ -27,5 +27,6 @@ SELECT name, lower(keyword) AS kind, NULL::text AS rows_table,
         WHERE grantee <> proowner), E';\n') AS creation
 FROM pg_proc p,
 LATERAL (SELECT p.oid::regprocedure::text, proowner::regrole::text,
-    CASE prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END) facts (name, owner, keyword)
+    CASE prokind WHEN 'p' THEN 'PROCEDURE' ELSE 'FUNCTION' END, ARRAY[p.oid])
+    facts (name, owner, keyword, parts)
 WHERE p.oid = $1

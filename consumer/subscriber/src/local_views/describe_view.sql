@@ -1,15 +1,14 @@
 -- The facts about view $1, and the statements that drop it and create it again.
-SELECT name, 'view' AS kind, nspname::text AS schema, owner, keyword, rows_name, rows_table,
-    default_grantees, relpersistence = 't' AS is_temporary,
+SELECT name, 'view' AS kind, nspname::text AS schema, owner, keyword, rows_table,
+    relpersistence = 't' AS is_temporary,
     format('GRANT %s TO %I', owner, current_user) AS membership,
     pg_has_role(relowner, 'USAGE') AND pg_has_role(relowner, CASE
         WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
         AND has_schema_privilege(n.oid, 'USAGE') AS may_own,
-    pg_has_role(relowner, current_user, 'USAGE') AS is_trusted,
-    stripping,
-    concat_ws('; ', 'CREATE TABLE ' || rows_table || ' AS TABLE ' || name,
+    stripping, {operator schemas} AS operator_schemas,
+    concat_ws('; ', CASE WHEN rows_table IS NOT NULL THEN stripping END,
+        'CREATE TABLE ' || rows_table || ' AS TABLE ' || name,
         'REVOKE ALL ON ' || rows_table || ' FROM ' || default_grantees,
-        'ALTER TABLE ' || rows_table || ' OWNER TO ' || owner,
         format('DROP %s %s', keyword, name)) AS removal,
     array_to_string(ARRAY[
         format('CREATE %s %s%s AS %s%s', keyword, name,
@@ -58,12 +57,14 @@ LATERAL (SELECT format('%I.%I', nspname, relname), relowner::regrole::text,
         WHERE indrelid = c.oid AND (indexprs IS NOT NULL OR indpred IS NOT NULL)
         UNION ALL SELECT format('DROP STATISTICS %s.%I', stxnamespace::regnamespace, stxname)
         FROM pg_statistic_ext WHERE stxrelid = c.oid) planned (statement)),
-    -- The roles to which the apply role's default privileges would open a new relation.
+    -- The roles to which the owner's default privileges would open a new relation.
     (SELECT string_agg(DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
                        ', ')
      FROM pg_default_acl, aclexplode(CASE WHEN cardinality(defaclacl) > 0 THEN defaclacl END)
-     WHERE pg_get_userbyid(defaclrole) = current_user AND defaclobjtype = 'r'
+     WHERE defaclrole = relowner AND defaclobjtype = 'r'
        AND grantee <> defaclrole)
 ) facts (name, owner, keyword, rows_name, stripping, default_grantees),
-LATERAL (SELECT quote_ident(nspname) || '.' || rows_name) saved (rows_table)
+LATERAL (SELECT quote_ident(nspname) || '.' || rows_name) saved (rows_table),
+LATERAL (SELECT ARRAY(SELECT objid FROM pg_depend
+    WHERE (refclassid, refobjid) = (c.tableoid, c.oid) AND deptype IN ('a', 'i'))) own (parts)
 WHERE c.oid = $1

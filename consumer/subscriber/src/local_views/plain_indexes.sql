@@ -11,7 +11,7 @@ WITH RECURSIVE family (oid) AS (
 )
 SELECT oid, kind, name, format('DROP %s %s', upper(kind), name) AS removal, creation,
     NULL::text AS rows_table, false AS is_temporary, true AS may_own,
-    '' AS membership, true AS is_trusted
+    '' AS membership, NULL::text AS owner, '' AS schema, {operator schemas} AS operator_schemas
 FROM (
     SELECT c.oid, 'index', c.oid::regclass::text, replace(pg_get_indexdef(c.oid),
         quote_ident(relname) || ' ON ONLY ', quote_ident(relname) || ' ON ')
@@ -22,5 +22,5 @@ FROM (
         format('%s; ALTER STATISTICS %s.%I OWNER TO %s', pg_get_statisticsobjdef(oid),
             stxnamespace::regnamespace, stxname, stxowner::regrole)
     FROM pg_statistic_ext WHERE (tableoid, oid) IN (TABLE dependent)
-) listed (oid, kind, name, creation)
+) listed (oid, kind, name, creation), LATERAL (SELECT ARRAY[oid]) own (parts)
 ORDER BY oid DESC

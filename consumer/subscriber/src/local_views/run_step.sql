@@ -1,63 +1,33 @@
 DECLARE
     facts record;
     saved jsonb;
-    one record;
-    owner_id regrole;
     is_borrowed boolean;
-    own_views oid[];
-    is_superuser boolean := (SELECT rolsuper FROM pg_roles WHERE rolname = current_user);
     -- Only its owner can comment on a table, whereas pg_write_all_data may write its rows.
     note text := 'walbraid_view_' || view_id;
     note_id oid := (SELECT oid FROM pg_class WHERE relname = note::name
         AND relnamespace = pg_my_temp_schema() AND pg_get_userbyid(relowner) = current_user);
+    owner_id regrole;
+    statement text;
+    search_path text;
+    home text;
+    schemas text[] := '{}';
+    names text[] := '{}';
+    operator_schemas text[];
+    trusted text[] := '{}';
+    reread text := '';
+    creates_extension boolean := false;
+    is_query boolean := false;
 BEGIN
 IF current_setting('transaction_isolation') <> 'read committed' THEN
     RAISE insufficient_privilege USING MESSAGE = 'the transaction is not READ COMMITTED';
-END IF;
-
-IF step = 'create' THEN
-    saved := obj_description(note_id, 'pg_class');
-    -- Only a superuser can take the row locks below. Without them, the apply role may still create
-    -- a view that needs no lock on a type.
-    IF note_id IS NULL OR (saved -> 'may_run_code')::boolean
-        OR NOT (is_superuser OR current_user = session_user AND saved -> 'types' = '[]')
-    THEN
+ELSIF step = 'create' THEN
+    IF note_id IS NULL THEN
         RAISE insufficient_privilege USING MESSAGE = 'only its owner may create it again';
     END IF;
-    -- The row locks keep each name from passing to another object. To read a constant of any other
-    -- type could run the code of a domain's constraint.
-    IF is_superuser THEN
-        PERFORM FROM pg_namespace WHERE nspname = saved ->> 'schema' FOR SHARE;
-        IF NOT FOUND THEN
-            RAISE invalid_schema_name;
-        END IF;
-    END IF;
-    FOR one IN SELECT * FROM jsonb_to_recordset(saved -> 'types') AS t (schema name, name name) LOOP
-        PERFORM FROM pg_type JOIN pg_namespace n ON n.oid = typnamespace
-        WHERE (nspname, typname) = (one.schema, one.name) AND typtype IN ('b', 'e') AND typelem = 0
-        FOR SHARE;
-        IF NOT FOUND THEN
-            RAISE insufficient_privilege USING MESSAGE = format(
-                'only its owner may create it again, because it has a constant of type %I.%I',
-                one.schema, one.name);
-        END IF;
-    END LOOP;
-    own_views := ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('v', 'm')
-        AND relowner = to_regrole(quote_ident(current_user)));
-    EXECUTE saved ->> 'creation';
-    -- If its name has passed to another view meanwhile, it has not got its owner.
-    IF EXISTS (SELECT FROM pg_class WHERE relkind IN ('v', 'm') AND oid <> ALL (own_views)
-        AND relowner = to_regrole(quote_ident(current_user)))
-        AND saved ->> 'owner' <> to_regrole(quote_ident(current_user))::text
-    THEN
-        RAISE insufficient_privilege USING MESSAGE = 'its schema was renamed meanwhile';
-    END IF;
+    saved := obj_description(note_id, 'pg_class');
     EXECUTE format('DROP TABLE pg_temp.%I', note);
-    RETURN;
-END IF;
-
 -- The caller could drop such an object anyway, with CASCADE.
-IF NOT EXISTS (
+ELSIF NOT EXISTS (
     WITH RECURSIVE used (class, id, column_number) AS (
         SELECT tableoid, oid, 0 FROM pg_class
         WHERE oid = view_id AND step = 'drop' AND relkind IN ('v', 'm')
@@ -73,70 +43,48 @@ IF NOT EXISTS (
     WHERE pg_has_role(session_user, refobjid, 'USAGE'))
 THEN
     RAISE insufficient_privilege USING MESSAGE = 'it uses no object of the calling role';
+ELSE
+    EXECUTE CASE step WHEN 'drop' THEN view_description ELSE routine_description END
+    INTO STRICT facts USING view_id;
+    saved := to_jsonb(facts);
+    EXECUTE format('CREATE TEMPORARY TABLE %I () ON COMMIT DROP', note);
+    EXECUTE format('COMMENT ON TABLE pg_temp.%I IS %L', note, saved);
 END IF;
-SELECT relowner INTO owner_id FROM pg_class WHERE oid = view_id AND step = 'drop'
-UNION ALL SELECT proowner FROM pg_proc WHERE oid = view_id AND step <> 'drop';
+
+owner_id := saved ->> 'owner';
+home := saved ->> 'schema';
+statement := saved ->> CASE step WHEN 'create' THEN 'creation' ELSE 'removal' END;
+operator_schemas := ARRAY(SELECT jsonb_array_elements_text(saved -> 'operator_schemas'));
+search_path := concat('pg_catalog, ',
+    (SELECT string_agg(quote_ident(one) || ', ', '') FROM unnest(operator_schemas) one), 'pg_temp');
+-- The sandbox does not confine an administrator. So no name may lead to another role's code. The
+-- locks, which need a superuser, keep it that way.
+IF pg_has_role(owner_id::oid, current_user, 'USAGE')
+    AND (step = 'create' OR saved ->> 'rows_table' IS NOT NULL)
+THEN
+    PERFORM FROM pg_namespace WHERE nspname = home::name FOR SHARE;
+    IF step = 'create' THEN
+        LOCK TABLE pg_constraint IN SHARE MODE;
+        IF saved ->> 'stripping' IS NOT NULL OR EXISTS (
+            SELECT FROM pg_constraint JOIN pg_type t ON t.oid = contypid, CAST(conbin AS text) tree,
+                LATERAL {restricted calls in tree} calls
+            WHERE NOT pg_has_role(typowner, current_user, 'USAGE'))
+        THEN
+            RAISE insufficient_privilege USING SCHEMA = 'walbraid',
+                MESSAGE = 'only its owner may create it again';
+        END IF;
+    ELSIF to_regclass(saved ->> 'name') IS DISTINCT FROM view_id THEN
+        RAISE serialization_failure;
+    END IF;
+END IF;
 is_borrowed := NOT pg_has_role(owner_id::oid, 'USAGE');
 IF is_borrowed THEN
     EXECUTE format('GRANT %s TO %I', owner_id, current_user);
 END IF;
-IF step = 'drop routine' THEN
-    EXECUTE 'DROP ROUTINE ' || view_id::regprocedure::text;
-ELSIF (SELECT relpersistence = 't' FROM pg_class WHERE oid = view_id) THEN
-    EXECUTE 'DROP VIEW ' || view_id::regclass::text;
+IF step <> 'create' AND saved ->> 'rows_table' IS NULL THEN
+    EXECUTE statement;
 ELSE
-    EXECUTE description INTO STRICT facts USING view_id;
-    -- This only locks it. The facts that count are read afterwards.
-    EXECUTE format('ALTER %s %s SET SCHEMA %I', facts.keyword, facts.name, facts.schema);
-    IF NOT EXISTS (SELECT FROM pg_locks
-        WHERE (relation, pid, mode) = (view_id, pg_backend_pid(), 'AccessExclusiveLock'))
-    THEN
-        RAISE serialization_failure;
-    END IF;
-    EXECUTE description INTO STRICT facts USING view_id;
-    SELECT jsonb_build_object('schema', facts.schema, 'creation', facts.creation,
-        'owner', facts.owner,
-        'types', ARRAY(
-            SELECT jsonb_build_object('schema', nspname, 'name', e.typname)
-            FROM pg_type t JOIN pg_type e ON e.oid = coalesce(nullif(t.typelem, 0), t.oid)
-            JOIN pg_namespace n ON n.oid = e.typnamespace
-            WHERE t.oid = ANY (constants) AND t.oid >= 16384),
-        'may_run_code', facts.stripping IS NOT NULL OR relhastriggers
-            OR EXISTS (SELECT FROM pg_attrdef WHERE adrelid = view_id)
-            OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = view_id AND oid <> r.oid)
-            -- To parse a JSON expression plans the constraints of the domain that it returns.
-            OR EXISTS (SELECT FROM regexp_matches(ev_action::text, ':typid ([0-9]+)', 'g') hit
-                WHERE hit[1]::oid >= 16384)
-            -- A constant without a type gets it from a function, which may have been replaced.
-            OR 'unknown'::regtype = ANY (constants) AND EXISTS (
-                SELECT FROM pg_depend
-                WHERE (classid, objid) = (r.tableoid, r.oid) AND refobjid >= 16384
-                    AND refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass)))
-    INTO STRICT saved
-    FROM pg_class c JOIN pg_rewrite r ON (ev_class, rulename) = (c.oid, '_RETURN'),
-        LATERAL (SELECT ARRAY(SELECT DISTINCT hit[1]::oid
-            FROM regexp_matches(ev_action::text, ':consttype ([0-9]+)', 'g') hit)) k (constants)
-    WHERE c.oid = view_id;
-    EXECUTE format('CREATE TEMPORARY TABLE %I () ON COMMIT DROP', note);
-    EXECUTE format('COMMENT ON TABLE pg_temp.%I IS %L', note, saved);
-    IF facts.rows_name IS NULL THEN
-        EXECUTE format('DROP %s %s', facts.keyword, facts.name);
-    ELSE
-        -- No other session sees this schema, so none can give the name to a view that runs code.
-        CREATE SCHEMA walbraid_lifting;
-        EXECUTE concat(facts.stripping, '; ALTER MATERIALIZED VIEW ', facts.name,
-            ' SET SCHEMA walbraid_lifting');
-        EXECUTE description INTO STRICT one USING view_id;
-        IF one.schema <> 'walbraid_lifting' OR one.stripping IS NOT NULL THEN
-            RAISE serialization_failure;
-        END IF;
-        EXECUTE concat_ws('; ', 'CREATE TABLE ' || one.rows_table || ' AS TABLE ' || one.name,
-            'REVOKE ALL ON ' || one.rows_table || ' FROM ' || one.default_grantees,
-            'DROP MATERIALIZED VIEW ' || one.name,
-            format('ALTER TABLE %s SET SCHEMA %I', one.rows_table, facts.schema),
-            format('ALTER TABLE %s OWNER TO %s', facts.rows_table, facts.owner));
-        DROP SCHEMA walbraid_lifting;
-    END IF;
+{sandbox}
 END IF;
 IF is_borrowed THEN
     EXECUTE format('REVOKE %s FROM %I', owner_id, current_user);

@@ -15,8 +15,8 @@ use std::time::SystemTime;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::Lsn;
 use walbraid_schemas::ddl::{CommandReport, ReportedName};
+use walbraid_schemas::{Lsn, StopKind};
 use walbraid_wire::Sql;
 
 pub use self::cleanup::{find_absent, follow_change, forget_absent};
@@ -24,6 +24,10 @@ use self::kind::ReportKind;
 pub use self::subject::ReportSubject;
 use crate::database::encoding::legible;
 use crate::store::schema;
+
+/// A condition: a materialized view of stream `$1` awaits a refresh.
+pub(crate) const HAS_REFRESHES: &str =
+    "EXISTS (SELECT FROM walbraid.ddl_reports_writer WHERE stream = $1 AND kind = 'refresh')";
 
 /// The object's name is part of an index key, so it is cut to this many characters.
 const OBJECT_CHARS_MAX: usize = 500;
@@ -44,8 +48,6 @@ pub struct DdlReport {
     /// When that transaction was applied.
     pub reported_at: SystemTime,
     kind: ReportKind,
-    /// The version of the subscriber's view or routine, if the report says that it is stale.
-    stale_version: Option<String>,
     subject: Option<ReportSubject>,
     /// False for a row of an earlier release, whose subject may have been renamed since.
     has_stored_subject: bool,
@@ -62,7 +64,6 @@ impl DdlReport {
             commit_lsn,
             reported_at: SystemTime::now(),
             kind: ReportKind::from_command(command),
-            stale_version: None,
             subject: None,
             has_stored_subject: true,
         }
@@ -98,13 +99,35 @@ impl DdlReport {
         }
     }
 
-    /// The report of a view or routine that is not the publisher's, in this version.
-    pub fn of_stale(label: &str, version: &str, reason: &str, commit_lsn: Lsn) -> Self {
-        let object = format!("{label}, version {version}");
+    /// The report of a view or routine that is not the publisher's, and has been closed. The lines of
+    /// `reason` after the first hold its former definition.
+    pub fn of_stale(label: &str, reason: &str, commit_lsn: Lsn) -> Self {
+        Self::of_kind(ReportKind::Stale, label, reason, commit_lsn)
+    }
+
+    /// The request to refresh the materialized view that has this unquoted schema and name.
+    pub fn of_refresh(schema: &str, name: &str, commit_lsn: Lsn) -> Self {
+        let object = format!("materialized view {schema}.{name}").replace('"', "");
+        let report = Self::of_kind(ReportKind::Refresh, &object, "it is pending", commit_lsn);
+        report.with_name(Some(&ReportedName::new("materialized view", schema, name)))
+    }
+
+    /// The report of the failure of this refresh. Only another refresh settles it.
+    #[must_use]
+    pub fn to_failed_refresh(&self, cause: &str) -> Self {
+        let reason = format!("it is unpopulated, because its refresh failed: {cause}");
         Self {
-            stale_version: Some(version.to_owned()),
-            ..Self::of_kind(ReportKind::Stale, &object, reason, commit_lsn)
+            is_compared: false,
+            subject: self.subject.clone(),
+            ..Self::of_stale(&self.object, &reason, self.commit_lsn)
         }
+    }
+
+    /// The report as one of code that would run as the apply role without being trusted.
+    #[must_use]
+    pub fn into_untrusted(self) -> Self {
+        let kind = ReportKind::Untrusted;
+        Self { kind, ..self }
     }
 
     /// The report of a dropped local view, or of its rows. Its reason is one line, and then SQL.
@@ -119,9 +142,25 @@ impl DdlReport {
         }
     }
 
-    /// The version that [`Self::of_stale`] was given.
-    pub fn stale_version(&self) -> Option<&str> {
-        self.stale_version.as_deref()
+    /// Whether the stream cannot be healthy while it has this report. Drift and pending refreshes
+    /// are judged separately.
+    pub fn is_harmful(&self) -> bool {
+        match self.kind {
+            ReportKind::Stale | ReportKind::Untrusted | ReportKind::UnknownCommand => true,
+            ReportKind::NotReplicated => match self.command.as_str() {
+                "COMMENT" | "GRANT" | "SECURITY LABEL" => false,
+                "REVOKE" => true,
+                _ => {
+                    (self.subject.as_ref()).map_or(self.is_compared, ReportSubject::affects_answers)
+                }
+            },
+            _ => false,
+        }
+    }
+
+    /// Whether it says that the view which `refresh` is about could not be refreshed.
+    pub fn is_failure_of(&self, refresh: &Self) -> bool {
+        self.kind == ReportKind::Stale && !self.is_compared && self.subject == refresh.subject
     }
 
     /// The object under its present name, if the report is about a single one.
@@ -133,13 +172,12 @@ impl DdlReport {
     pub async fn store(&self, sql: &Sql, stream: &str) -> Result<(), Failure> {
         let insert = "
             INSERT INTO walbraid.ddl_reports_writer
-                (stream, command, object, reason, is_compared, commit_lsn, kind, stale_version,
-                 subject)
-            VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9::text::jsonb)
+                (stream, command, object, reason, is_compared, commit_lsn, kind, subject)
+            VALUES ($1, $2, $3, $4, $5, $6, $7, $8::text::jsonb)
             ON CONFLICT (stream, command, object) DO UPDATE
-            SET reason = $4, is_compared = $5, commit_lsn = $6, kind = $7, stale_version = $8,
+            SET reason = $4, is_compared = $5, commit_lsn = $6, kind = $7,
                 subject = excluded.subject, reported_at = clock_timestamp()";
-        let (kind, version) = (self.kind.name(), self.stale_version());
+        let kind = self.kind.name();
         let [object, reason] =
             [&self.object, &self.reason].map(|one| legible(sql.server_encoding(), one.clone()));
         let (command, lsn) = (&self.command, PgLsn::from(self.commit_lsn.0));
@@ -153,7 +191,6 @@ impl DdlReport {
                 &self.is_compared,
                 &lsn,
                 &kind,
-                &version,
                 &encode_subject(sql, self.subject()),
             ],
         )
@@ -207,7 +244,7 @@ impl DdlReport {
         self.is_set_aside().then_some(sql)
     }
 
-    /// Whether the command is a REFRESH MATERIALIZED VIEW.
+    /// Whether it is a request to refresh a materialized view.
     pub fn is_refresh(&self) -> bool {
         self.kind == ReportKind::Refresh
     }
@@ -263,12 +300,14 @@ impl DdlReport {
 impl fmt::Display for DdlReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (command, object, reason) = (&self.command, &self.object, &self.reason);
-        if self.is_found_drift() {
+        let reason = reason.lines().next().unwrap_or_default();
+        if self.is_refresh() {
+            return write!(formatter, "{object} awaits its refresh");
+        } else if self.is_found_drift() {
             return write!(formatter, "drift: {object} {reason}");
         } else if self.kind == ReportKind::Note {
             return write!(formatter, "note: {object} {reason}");
         } else if self.is_set_aside() {
-            let reason = reason.lines().next().unwrap_or_default();
             return write!(formatter, "{object} was set aside: {reason}");
         }
         write!(
@@ -291,6 +330,15 @@ pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Fai
     Ok(rows)
 }
 
+/// The number of the stream's materialized views that await a refresh. It is 0 for a role that may
+/// not read the reports.
+pub async fn count_refreshes(sql: &Sql, stream: &str) -> Result<usize, Failure> {
+    match read_rows(sql, stream).await {
+        Err(Failure::Definite(stop)) if stop.kind == StopKind::MissingRight => Ok(0),
+        rows => Ok(rows?.iter().filter(|one| one.is_refresh()).count()),
+    }
+}
+
 async fn read_rows(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
     if !schema::is_installed(sql).await? {
         return Ok(Vec::new());
@@ -307,7 +355,7 @@ async fn select_rows(
     let view = schemas.map_or("", |_| "_writer");
     let select = format!(
         "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
-                kind, stale_version, subject::text
+                kind, subject::text
          FROM walbraid.ddl_reports{view}
          WHERE stream = $1 AND (subject ->> 'schema' = ANY ($2) OR $2 IS NULL OR subject IS NULL)
          ORDER BY commit_lsn, reported_at"
@@ -318,29 +366,12 @@ async fn select_rows(
     rows.iter().map(decode_row).collect()
 }
 
-/// The versions of the views and routines that are reported as stale.
-pub async fn read_stale_versions(sql: &Sql, stream: &str) -> Result<Vec<String>, Failure> {
-    let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
-                         kind, stale_version, subject::text
-                  FROM walbraid.ddl_reports_writer
-                  WHERE stream = $1 AND coalesce(kind = $2, command = $3)";
-    let kind = ReportKind::Stale;
-    let (name, command) = (kind.name(), kind.fixed_command());
-    let mut versions = Vec::new();
-    for row in sql.query(select, &[&stream, &name, &command]).await? {
-        versions.extend(decode_row(&row)?.stale_version);
-    }
-    Ok(versions)
-}
-
 fn decode_row(row: &Row) -> Result<DdlReport, Failure> {
     let (command, object): (String, String) = (row.try_get(0)?, row.try_get(1)?);
-    let stored_kind: Option<&str> = row.try_get(6)?;
-    let (kind, stale_version) = match stored_kind.and_then(ReportKind::from_name) {
-        Some(kind) => (kind, row.try_get(7)?),
-        None => convert_old_row(&command, &object),
-    };
-    let stored: Option<&str> = row.try_get(8)?;
+    let stored_kind: Option<&str> = row.try_get("kind")?;
+    let kind = stored_kind.and_then(ReportKind::from_name);
+    let kind = kind.unwrap_or_else(|| ReportKind::from_command(&command));
+    let stored: Option<&str> = row.try_get("subject")?;
     let subject = match stored {
         Some(stored) => serde_json::from_str(stored).ok(),
         None => convert_old_object(&object, kind),
@@ -355,7 +386,6 @@ fn decode_row(row: &Row) -> Result<DdlReport, Failure> {
         commit_lsn: Lsn(row.try_get::<_, PgLsn>(4)?.into()),
         reported_at: row.try_get(5)?,
         kind,
-        stale_version,
     })
 }
 
@@ -374,14 +404,6 @@ fn convert_old_object(object: &str, kind: ReportKind) -> Option<ReportSubject> {
         _ => object,
     };
     ReportSubject::from_old_label(label)
-}
-
-/// The kind and the stale version of a row that has neither, as `version_6/reports.sql` finds them.
-fn convert_old_row(command: &str, object: &str) -> (ReportKind, Option<String>) {
-    let kind = ReportKind::from_command(command);
-    let last_word = object.rsplit(' ').next();
-    let version = last_word.filter(|_| kind == ReportKind::Stale);
-    (kind, version.map(str::to_owned))
 }
 
 /// Deletes reports that [`read_reports`] returned, except those that have recurred since.
@@ -429,7 +451,7 @@ mod tests {
 
     #[test]
     fn an_earlier_release_reads_each_new_row_as_the_same_kind() {
-        let stale = DdlReport::of_stale("view public.v", "1f", "differs", Lsn(1));
+        let stale = DdlReport::of_stale("view public.v", "differs", Lsn(1));
         let unseen = DdlReport::new("UNSEEN DDL", "table public.t", "changed", Lsn(1));
         for (report, kind) in [
             (DdlReport::of_drift("a b", "differs"), ReportKind::Drift),
@@ -439,8 +461,38 @@ mod tests {
             (stale, ReportKind::Stale),
         ] {
             assert_eq!(report.kind, kind);
-            let converted = convert_old_row(&report.command, &report.object);
-            assert_eq!(converted, (kind, report.stale_version));
+            assert_eq!(ReportKind::from_command(&report.command), kind);
+        }
+    }
+
+    #[test]
+    fn a_report_is_harmful_if_a_reader_can_get_another_answer() {
+        for (command, kind, is_aspect, expected) in [
+            ("CREATE VIEW", "view", false, true),
+            ("CREATE VIEW", "view", true, false),
+            ("CREATE FUNCTION", "function", false, true),
+            ("ALTER POLICY", "policy", false, true),
+            ("CREATE OPERATOR", "operator", false, true),
+            ("CREATE EXTENSION", "extension", false, true),
+            ("REVOKE", "view", true, true),
+            ("DDL", "index", false, true),
+            ("GRANT", "function", false, false),
+            ("SECURITY LABEL", "table", false, false),
+            ("CREATE INDEX", "index", false, false),
+            ("ALTER TABLE", "trigger", false, false),
+            ("CREATE RULE", "rule", false, false),
+            (
+                "REFRESH MATERIALIZED VIEW",
+                "materialized view",
+                false,
+                false,
+            ),
+        ] {
+            let mut name = ReportedName::new(kind, "s", "n");
+            name.is_aspect = is_aspect;
+            let report = DdlReport::new(command, "", "", Lsn(1)).with_name(Some(&name));
+            assert_eq!(report.is_harmful(), expected, "{command} {kind}");
+            assert!(report.into_untrusted().is_harmful());
         }
     }
 }

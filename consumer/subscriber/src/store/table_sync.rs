@@ -23,6 +23,7 @@ use walbraid_wire::Sql;
 
 pub use self::progress::{Progress, count_requested, read, read_unready_progress};
 use super::deferred::{HAS_BUILDS, WAITING_TABLES, has_due_sql};
+use super::reports::HAS_REFRESHES;
 use crate::database::catalog::Session;
 use crate::database::encoding::{escaped, unescaped};
 use crate::database::extensions::omit_scheduler_tables;
@@ -277,7 +278,8 @@ pub struct PendingWork {
     pub copies: u32,
     /// Whether a loaded table is waiting for the lanes' progress.
     pub is_catching_up: bool,
-    /// Whether the lanes have reached a deferred statement other than an index build.
+    /// Whether a view awaits a refresh, or the lanes have reached a deferred statement other than an
+    /// index build.
     pub has_ddl: bool,
     pub has_marks: bool,
     pub has_index_builds: bool,
@@ -291,7 +293,7 @@ pub async fn read_work(
 ) -> Result<PendingWork, Failure> {
     let has_due = has_due_sql();
     let select = format!(
-        "SELECT bool_or(state = 'catching_up'), {has_due},
+        "SELECT bool_or(state = 'catching_up'), {has_due} OR {HAS_REFRESHES},
                 EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1), {HAS_BUILDS},
                 count(*)::int4
          FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"

@@ -259,6 +259,8 @@ BEGIN
                 'coverage', CASE WHEN schema_name IS NOT NULL OR owning <> objid THEN
                     walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(
                         owning, to_regnamespace(quote_ident(schema_name)))) END,
+                'is_unpopulated', CASE command_tag WHEN 'REFRESH MATERIALIZED VIEW' THEN (
+                    SELECT NOT relispopulated FROM pg_class WHERE oid = objid) END,
                 'is_compared', command_tag IN ('COMMENT', 'GRANT', 'REVOKE',
                         'ALTER DEFAULT PRIVILEGES', 'REFRESH MATERIALIZED VIEW')
                     OR object_type IN ('policy', 'rule', 'statistics object')
@@ -288,7 +290,8 @@ BEGIN
                     SELECT FROM walbraid_ddl.shadow s WHERE s.top = owning)
                 ELSE command_tag = 'ALTER DEFAULT PRIVILEGES' END) c (is_carried, is_described)
         WHERE NOT in_extension AND tag NOT LIKE '% PUBLICATION' AND tag NOT LIKE '% SUBSCRIPTION'
-            AND coalesce(schema_name, '') NOT IN ('pg_temp', 'walbraid', 'walbraid_ddl')
+            AND coalesce(schema_name, '') NOT IN (
+                'pg_temp', 'walbraid', 'walbraid_ddl', 'walbraid_sandbox_' || pg_backend_pid())
             -- Any role can make this setting, so it hides only what `schema diff` compares.
             AND NOT (command_tag IN ('COMMENT', 'GRANT', 'REVOKE')
                 AND current_setting('walbraid.installs', true) IS NOT DISTINCT FROM 'on');

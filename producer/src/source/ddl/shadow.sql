@@ -7,7 +7,9 @@ DECLARE
     hidden oid[] := ARRAY(
         SELECT oid FROM pg_namespace WHERE nspname IN ('walbraid', 'walbraid_ddl', 'information_schema')
         -- The names that start with pg_, as a range of the index.
-        UNION ALL SELECT oid FROM pg_namespace WHERE nspname >= 'pg_' AND nspname < 'pg`');
+        UNION ALL SELECT oid FROM pg_namespace WHERE nspname >= 'pg_' AND nspname < 'pg`'
+        UNION ALL SELECT oid FROM pg_namespace
+        WHERE nspname = ('walbraid_sandbox_' || pg_backend_pid())::name);
 BEGIN
     tops := ARRAY(
         SELECT DISTINCT u FROM unnest(tops) u

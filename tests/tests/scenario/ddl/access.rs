@@ -52,9 +52,7 @@ async fn list_rows(session: &Session, role: &str) -> String {
 async fn a_migration_with_access_rules_and_comments_leaves_nothing_to_do() {
     let bed = Bed::new().await.bare();
     let [a, b, c] = create_roles(&bed, ["a", "b", "c"]).await;
-    let mut config = granting(&bed);
-    config.set("ddl", "trusted_roles", format!("[\"{b}\"]"));
-    let mut pipeline = bed.pipeline_with(&config).await;
+    let mut pipeline = bed.pipeline_with(&granting(&bed)).await;
     let script = MIGRATION.replace("{a}", &a).replace("{b}", &b);
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     migrate(&publisher, &script.replace("{c}", &c)).await;
@@ -77,6 +75,9 @@ mod long {
     use super::*;
     use crate::ddl::SUBSCRIBER_SHAPE;
     use crate::ddl::capture::drift::wait_for_drift;
+
+    /// Operators are not replicated.
+    const OPERATOR: &str = "CREATE OPERATOR >>> (leftarg = int, rightarg = int, function = int4gt)";
 
     /// Creates a table with the rows 1 and 2.
     fn create_table(name: &str) -> String {
@@ -139,7 +140,6 @@ mod long {
         bed.both(&format!("GRANT CREATE ON SCHEMA public TO {owner}"))
             .await;
         let mut config = granting(&bed);
-        config.set("ddl", "trusted_roles", format!("[\"{owner}\"]"));
         config.set("ddl", "drift_interval_ms", 100);
         let mut pipeline = bed.pipeline_with(&config).await;
         let subscriber = bed.subscriber().await;
@@ -259,22 +259,18 @@ mod long {
         migrate(&publisher, &script).await;
         pipeline.catch_up().await;
         assert_eq!(read_as(&publisher, &reader).await.len(), 5);
-        assert_eq!(list_rows(&subscriber, &reader).await, "open:2");
-        let expected = [
-            "r ON public.absent",
-            "p ON public.untrusted",
-            "r ON public.listed",
-        ];
+        assert_eq!(list_rows(&subscriber, &reader).await, "open:2 untrusted:2");
+        let expected = ["r ON public.absent", "r ON public.listed"];
         assert_reported(&reports(&bed).await, &expected);
         publisher.run("DROP POLICY r ON absent").await;
         pipeline.catch_up().await;
-        let expected = "absent:1 absent:2 open:2";
+        let expected = "absent:1 absent:2 open:2 untrusted:2";
         assert_eq!(list_rows(&subscriber, &reader).await, expected);
         pipeline.terminate().await;
     }
 
     #[tokio::test]
-    async fn a_definition_that_is_only_reported_closes_what_uses_it() {
+    async fn a_definition_that_fails_closes_its_object_to_every_role() {
         let bed = Bed::new().await.bare();
         let [reader, owner] = create_roles(&bed, ["reader", "owner"]).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -292,8 +288,9 @@ mod long {
         .await;
         let mut pipeline = bed.pipeline_with(&granting(&bed)).await;
         let script = format!(
-            "INSERT INTO t VALUES (1), (2); INSERT INTO u VALUES (1), (2)
-             {replace} 'SELECT $1 > 1'; CREATE OR REPLACE VIEW v AS SELECT id FROM u WHERE id > 1"
+            "INSERT INTO t VALUES (1), (2); INSERT INTO u VALUES (1), (2); {OPERATOR}
+             CREATE OR REPLACE FUNCTION allows(int) RETURNS bool RETURN $1 >>> 1
+             CREATE OR REPLACE VIEW v AS SELECT id FROM u WHERE id >>> 1"
         );
         migrate(&publisher, &script).await;
         pipeline.catch_up().await;
@@ -305,11 +302,14 @@ mod long {
         migrate(&publisher, &later).await;
         pipeline.catch_up().await;
         assert_eq!(list_rows(&subscriber, &reader).await, "");
+        assert_eq!(list_rows(&subscriber, "pg_read_all_data").await, "u:1 u:2");
         let expected = [
             "DEFINITION: view public.v",
-            "policy later of table public.t",
+            "DEFINITION: function public.allows",
         ];
         assert_reported(&reports(&bed).await, &expected);
+        assert_ne!(pipeline.run(&["status", "--strict"]).await.code, 0);
+        subscriber.run(OPERATOR).await;
         pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
         let expected = "above:2 added:2 t:2 v:2";
         assert_eq!(list_rows(&subscriber, &reader).await, expected);

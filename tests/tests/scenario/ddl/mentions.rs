@@ -57,6 +57,12 @@ mod long {
 
         let unqualified = "CREATE FUNCTION is_taxed(n int) RETURNS bool LANGUAGE plpgsql
             AS 'BEGIN RETURN tax(n) > 0; END'";
+        // The search path leaves out a schema in which an untrusted role can create functions.
+        let open = format!(
+            "CREATE ROLE {0}; GRANT CREATE ON SCHEMA public TO {0}",
+            bed.name
+        );
+        subscriber.run(&open).await;
         publisher.run(unqualified).await;
         let check = "ALTER TABLE t ADD CHECK (is_taxed(id))";
         publisher.run(check).await;

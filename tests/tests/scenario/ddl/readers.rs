@@ -93,7 +93,7 @@ async fn what_readers_add_survives_migrations_and_repairs() {
     let status = pipeline.run(&["status", "--json"]).await.stdout;
     let status: Value = status.parse().unwrap();
     let reports = status["ddl_reports"].as_array().unwrap();
-    assert_eq!(reports.len(), 3, "{reports:?}");
+    assert_eq!(reports.len(), 2, "{reports:?}");
     assert_has(&status["ddl_reports"].to_string(), &["CREATE VIEW"]);
     let kept = "SELECT oid::regclass FROM pg_class WHERE relname LIKE 'notes\\_rows\\_%'
                 AND relkind = 'r' AND relnamespace = 'reports'::regnamespace";
@@ -167,10 +167,16 @@ async fn a_migration_runs_no_code_of_an_analyst_as_the_apply_role() {
             .holds("SELECT is_called FROM reports.escapes")
             .await
     );
-    let read = "SELECT p.total + c.total FROM reports.plain p, reports.cached c";
-    assert_eq!(subscriber.value(read).await, "20");
+    let read = "SELECT total FROM reports.plain";
+    assert_eq!(subscriber.value(read).await, "10");
     let status = pipeline.run(&["status"]).await.expect(0).stdout;
-    assert_has(&status, &["view reports.json", "view reports.filled"]);
+    assert_has(
+        &status,
+        &["view reports.cached", "changed a table, other code"],
+    );
+    subscriber
+        .run("TABLE reports.json; TABLE reports.filled")
+        .await;
     pipeline.terminate().await;
 }
 

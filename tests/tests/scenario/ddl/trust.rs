@@ -5,6 +5,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
 
+    use crate::ddl::commands::assert_has;
     use crate::ddl::{SUBSCRIBER_SHAPE, assert_same, migrate, replicating, reports};
 
     const FUNCTION: &str =
@@ -20,7 +21,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn code_of_an_untrusted_owner_is_reported_or_stops_the_stream() {
+    async fn row_code_of_an_untrusted_owner_is_reported_or_stops_the_stream() {
         let bed = Bed::new().await.bare();
         let session = application(&bed).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -35,51 +36,17 @@ mod long {
         migrate(&session, &script).await;
         pipeline.catch_up().await;
         let found = reports(&bed).await;
-        for object in [
-            "function own.f(",
-            "constraint c ON",
-            "index own.i",
-            "view own.v",
-        ] {
-            assert!(found.contains(object), "{found}");
-        }
-        let subscriber = bed.subscriber().await;
-        let created = "SELECT (SELECT count(*) FROM pg_proc WHERE proname = 'f')
-            + (SELECT count(*) FROM pg_constraint WHERE conname = 'c')";
-        assert_eq!(subscriber.value(created).await, "0");
+        assert_has(&found, &["constraint c ON", "index own.i"]);
+        let status = pipeline.run(&["status"]).await.stdout;
+        assert_has(&status, &["not healthy: 2 schema changes not replicated"]);
+        let created = "SELECT count(*) FROM pg_constraint WHERE conname = 'c'";
+        assert_eq!(bed.subscriber().await.value(created).await, "0");
         bed.assert_equal().await;
         session
             .run("ALTER TABLE own.t ADD g int GENERATED ALWAYS AS (own.f(id)) STORED")
             .await;
         let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
         assert!(message.contains("ddl.trusted_roles"), "{message}");
-    }
-
-    #[tokio::test]
-    async fn the_owner_of_a_copied_table_also_owns_its_new_tables_but_no_code() {
-        let bed = Bed::new().await.bare();
-        let session = application(&bed).await;
-        let schema = "CREATE SCHEMA own; CREATE TABLE own.first (id int PRIMARY KEY)";
-        session.run(schema).await;
-        let mut pipeline = bed.not_set_up(&replicating(&bed));
-        pipeline
-            .run(&["setup", "--create-schema=all"])
-            .await
-            .expect(0);
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        let script = format!("CREATE TABLE own.t (id serial PRIMARY KEY); {FUNCTION}");
-        session.run(&script).await;
-        pipeline.catch_up().await;
-        let owners = "SELECT string_agg(DISTINCT pg_get_userbyid(relowner), ' ') FROM pg_class
-                      WHERE relnamespace = 'own'::regnamespace";
-        assert_eq!(bed.subscriber().await.value(owners).await, bed.name);
-        let found = reports(&bed).await;
-        assert!(
-            found.contains("function own.f(") && !found.contains("owner"),
-            "{found}"
-        );
-        pipeline.terminate().await;
     }
 
     #[tokio::test]
@@ -134,16 +101,12 @@ mod long {
         pipeline.catch_up().await;
         let subscriber = bed.subscriber().await;
         let local = "CREATE TABLE own.local (id int PRIMARY KEY); INSERT INTO own.local VALUES (1)";
-        subscriber.run(&format!("{FUNCTION}; {local}")).await;
-        let script = format!(
-            "{FUNCTION}; DROP FUNCTION own.f
-             CREATE SCHEMA walbraid; CREATE TABLE walbraid.lanes (id int PRIMARY KEY)
+        subscriber.run(local).await;
+        let script = "CREATE SCHEMA walbraid; CREATE TABLE walbraid.lanes (id int PRIMARY KEY)
              CREATE TABLE own.t (id int PRIMARY KEY REFERENCES walbraid.lanes)
-             DROP SCHEMA walbraid CASCADE"
-        );
-        migrate(&session, &script).await;
+             DROP SCHEMA walbraid CASCADE";
+        migrate(&session, script).await;
         pipeline.catch_up().await;
-        assert_eq!(subscriber.value("SELECT own.f(1)").await, "1");
         session
             .run("CREATE TABLE own.local (id int PRIMARY KEY); DROP TABLE own.local")
             .await;

@@ -31,6 +31,7 @@ const UPGRADE: &str = "SET ROLE @_app;
     ALTER TABLE billing.invoice RENAME euros TO cents;
     REVOKE SELECT ON customer FROM @_reader; GRANT SELECT ON visit TO @_reader;
     CREATE TABLE billing.note (text text); INSERT INTO billing.note VALUES ('a'), ('b');
+    CREATE OR REPLACE VIEW billing.total AS SELECT count(*) FROM billing.invoice WHERE id > 1;
     DELETE FROM billing.note WHERE text = 'a'; DELETE FROM visit WHERE customer < 10; RESET ROLE";
 
 const LEFTOVERS: &str = "
@@ -81,9 +82,8 @@ impl<'a> PlainShell<'a> {
             .await
     }
 
-    fn start(&self, trusted: &str) -> Process {
+    fn start(&self) -> Process {
         let settings = [
-            format!("--set=ddl.trusted_roles={trusted}"),
             format!("--set=publisher.url={}", self.publisher),
             format!("--set=subscriber.url={}", self.subscriber),
             format!("--set=kafka.bootstrap.servers={}", self.kafka),
@@ -106,10 +106,9 @@ async fn three_variables_and_two_commands_make_a_replica_that_follows_an_upgrade
         "for the whole database",
         "created DDL capture",
         &format!("created role {}_reader", bed.name),
-        &format!("WALBRAID_DDL_TRUSTED_ROLES={}_app", bed.name),
     ];
     assert_has(&report, &changes);
-    let process = shell.start(&format!("{}_app", bed.name));
+    let process = shell.start();
     let publisher = bed.publisher().await;
     publisher.run(&UPGRADE.replace('@', &bed.name)).await;
     let checks = "walbraid wait; walbraid check; walbraid verify; walbraid status --strict";
@@ -182,7 +181,7 @@ async fn a_login_that_may_not_gets_the_sql_for_its_administrator() {
             .expect(0);
     }
     shell.run("walbraid setup").await.expect(0);
-    let process = shell.start(&bed.name);
+    let process = shell.start();
     shell
         .run("walbraid wait; walbraid check; walbraid verify")
         .await

@@ -239,7 +239,7 @@ mod long {
         );
         lose(&bed, &mut pipeline, &script).await;
         let report = pipeline.run(RESYNC).await.expect(0).stdout;
-        assert_has(&report, &["would only report", "own.f", "risky", "own.v"]);
+        assert_has(&report, &["would only report", "own.f", "risky"]);
         pipeline.start_consumer();
         pipeline.catch_up().await;
         bed.assert_equal().await;
@@ -247,7 +247,7 @@ mod long {
             format!("NOT has_table_privilege('{role}', 't', 'SELECT')"),
             format!("NOT has_table_privilege('{role}', 'doomed', 'SELECT')"),
             format!("has_table_privilege('{role}_local', 't', 'SELECT')"),
-            "to_regproc('own.f') IS NULL AND to_regclass('own.v') IS NULL".to_owned(),
+            "to_regproc('own.f') IS NULL AND to_regclass('own.v') IS NOT NULL".to_owned(),
             "ARRAY(SELECT conname FROM pg_constraint WHERE conrelid = 'own.u'::regclass
                    AND contype = 'c') = '{u_id_check}'"
                 .to_owned(),

@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "catalog/src",
-        "mentions name object < constants difference query spelling translation < plan \
+        "name object < constants difference query spelling translation < plan \
          < builder column_order deferred local owners < command scope < creation piece",
     ),
     (

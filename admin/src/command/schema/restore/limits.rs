@@ -1,16 +1,18 @@
 //! Keeps a recovery from doing what replicated DDL would have refused.
 //!
-//! Nobody reviews the statements of `resync --all`. So it creates no code of an untrusted owner,
-//! gives no object to such an owner, and grants nothing unless grants are replicated. It does
-//! revoke what the comparison shows.
+//! Nobody reviews the statements of `resync --all`. So it creates no code of an untrusted owner that
+//! would run as the apply role, and grants nothing unless grants are replicated. It does revoke what
+//! the comparison shows.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use walbraid_catalog::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::config::Config;
+use crate::schema::ddl::row_code;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::servers::session::{OrStop, Session};
 
@@ -63,6 +65,8 @@ pub(super) struct ReplicationLimits {
     subscriber_roles: HashMap<String, bool>,
     /// The [`EXPRESSIONS`] with a call that only a trusted owner may use.
     calls: HashSet<(String, String)>,
+    /// The untrusted owners' routines and views that row code uses, under the subscriber's names.
+    row_code: HashSet<TableName>,
 }
 
 impl ReplicationLimits {
@@ -82,7 +86,12 @@ impl ReplicationLimits {
             let whole = OnPublisher::new(ObjectId::new(ObjectKind::Table, whole));
             Some((translator.translate_id(whole)?.name, part))
         });
+        let found = row_code::find_untrusted(config, publisher, subscriber).await?;
+        let row_code = found
+            .into_iter()
+            .map(|code| TableName::new(config.schema_map().rename_schema(&code.schema), code.name));
         Ok(Self {
+            row_code: row_code.collect(),
             replicates_grants: options.replicates_grants,
             publisher_roles,
             subscriber_roles,
@@ -131,8 +140,8 @@ impl ReplicationLimits {
         self.publisher_roles.get(role) == Some(&true)
     }
 
-    /// The new and changed objects that run an untrusted owner's code, and the new and changed ones
-    /// that need those.
+    /// The new and changed objects that would run an untrusted owner's code as the apply role, and
+    /// the new and changed ones that need those.
     fn find_untrusted(&self, source: &CatalogSchema, target: &CatalogSchema) -> BTreeSet<ObjectId> {
         let differs = |new: &&CatalogObject| {
             let is_other = |old: &CatalogObject| {
@@ -147,7 +156,14 @@ impl ReplicationLimits {
         let changed = Vec::from_iter(source.objects.values().filter(differs));
         let is_untrusted = |object: &&&CatalogObject| {
             let owner = source.list_wholes(object).find_map(|one| one.fact("owner"));
-            owner.is_some_and(|owner| !self.trusts(owner)) && self.is_code(object, target)
+            let is_unconfined = |owner: &str| match object.id.kind {
+                kind if kind.is_code() => {
+                    let name = TableName::new(object.schema.as_str(), object.note("unquoted"));
+                    self.subscriber_roles.get(owner) != Some(&true) || self.row_code.contains(&name)
+                }
+                _ => self.has_calls(object, target),
+            };
+            owner.is_some_and(|owner| !self.trusts(owner) && is_unconfined(owner))
         };
         let untrusted = changed.iter().filter(is_untrusted);
         let mut found = BTreeSet::from_iter(untrusted.map(|one| one.id.clone()));
@@ -169,12 +185,12 @@ impl ReplicationLimits {
         }
     }
 
-    fn is_code(&self, object: &CatalogObject, target: &CatalogSchema) -> bool {
-        use ObjectKind::{Column, Domain, MaterializedView, Routine, Rule, Table, Trigger, View};
+    fn has_calls(&self, object: &CatalogObject, target: &CatalogSchema) -> bool {
+        use ObjectKind::{Column, Domain, Rule, Table};
         let has_calls =
             |whole: &str, part: &str| self.calls.contains(&(whole.to_owned(), part.to_owned()));
         match object.id.kind {
-            Routine | View | MaterializedView | Trigger | Rule | ObjectKind::Policy => true,
+            Rule => true,
             Column if object.fact("generated").is_none() => false,
             // A partition key cannot change.
             Table if target.get(&object.id).is_some() => false,
@@ -189,7 +205,7 @@ impl ReplicationLimits {
         let present = old.and_then(|old| old.fact("owner"));
         let is_kept = new.fact("owner").is_some_and(|owner| {
             let is_assignable = self.subscriber_roles.get(owner) == Some(&true);
-            Some(owner) != present && !(self.trusts(owner) && is_assignable)
+            Some(owner) != present && !is_assignable
         });
         if is_kept {
             new.facts.remove("owner");

@@ -24,6 +24,7 @@ use super::archive::ObjectAddress;
 use crate::command::init::discovery::ApplicationRoles;
 use crate::config::Config;
 use crate::operator::Operator;
+use crate::schema::ddl::refreshes;
 use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
     UntranslatedObject,
@@ -175,6 +176,7 @@ impl WholeSchemaPlan {
             comparison = servers.compare(config).await?;
         }
         warn_of_owners(&comparison);
+        refreshes::request_missing(config, &servers.subscriber, &comparison).await?;
         let created = comparison
             .target
             .objects
@@ -271,7 +273,10 @@ impl WholeSchemaPlan {
         let stored = table_sync::deferred(subscriber, stream).await?;
         let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
         let mut statements = Vec::new();
-        for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
+        for step in steps
+            .iter()
+            .filter(|step| !stored.contains(&step.confine()))
+        {
             let table = self.loaded_table(servers, source, step);
             statements.push((table, DeferredStatement::new(step, source)));
         }

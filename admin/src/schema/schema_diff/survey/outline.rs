@@ -9,10 +9,10 @@ use std::iter::empty;
 
 use futures_util::TryStreamExt;
 use tokio_postgres::Row;
-use walbraid_catalog::expand_mentions;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
+use walbraid_schemas::sql::mentions::expand_mentions;
 
 use crate::servers::session::{OrStop, Session};
 

@@ -7,10 +7,11 @@
 
 use std::sync::LazyLock;
 
-use walbraid_catalog::{CatalogObject, CatalogSchema, expand_mentions, former_name, label_subject};
+use walbraid_catalog::{CatalogObject, CatalogSchema, former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, SchemaChange};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sql::mentions::expand_mentions;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 

@@ -7,7 +7,9 @@ pub(super) enum ReportKind {
     NotReplicated,
     /// The same for a command that is not known.
     UnknownCommand,
-    /// A REFRESH MATERIALIZED VIEW was not replicated. It changes no definition.
+    /// Code was not replicated, because it would run as the apply role without being trusted.
+    Untrusted,
+    /// A materialized view awaits its refresh, which the consumer runs beside the stream.
     Refresh,
     /// A view or routine on the subscriber is not the publisher's.
     Stale,
@@ -24,8 +26,9 @@ pub(super) enum ReportKind {
 }
 
 impl ReportKind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::NotReplicated,
+        Self::Untrusted,
         Self::UnknownCommand,
         Self::Refresh,
         Self::Stale,
@@ -40,6 +43,7 @@ impl ReportKind {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::NotReplicated => "not_replicated",
+            Self::Untrusted => "untrusted",
             Self::UnknownCommand => "unknown_command",
             Self::Refresh => "refresh",
             Self::Stale => "stale",
@@ -59,7 +63,7 @@ impl ReportKind {
     /// it, and the capture sends some of these as tags, so they must not change.
     pub(super) fn fixed_command(self) -> Option<&'static str> {
         match self {
-            Self::NotReplicated => None,
+            Self::NotReplicated | Self::Untrusted => None,
             Self::UnknownCommand => Some("DDL"),
             Self::Refresh => Some("REFRESH MATERIALIZED VIEW"),
             Self::Stale => Some("DEFINITION"),
@@ -82,6 +86,7 @@ impl ReportKind {
     pub(super) fn is_listed(self) -> bool {
         match self {
             Self::NotReplicated
+            | Self::Untrusted
             | Self::UnknownCommand
             | Self::Refresh
             | Self::Stale
@@ -97,6 +102,7 @@ impl ReportKind {
         match self {
             Self::Unseen | Self::Drift => true,
             Self::NotReplicated
+            | Self::Untrusted
             | Self::UnknownCommand
             | Self::Refresh
             | Self::Stale
@@ -109,7 +115,7 @@ impl ReportKind {
     /// Whether a difference in the row's object is expected, and is therefore no drift.
     pub(super) fn explains_difference(self) -> bool {
         match self {
-            Self::NotReplicated | Self::Stale => true,
+            Self::NotReplicated | Self::Untrusted | Self::Stale => true,
             Self::UnknownCommand
             | Self::Refresh
             | Self::Unseen

@@ -49,6 +49,10 @@ const KINDS: [(LabelForm, &str); 6] = [
     ),
 ];
 
+/// The kinds that concern only writers, or the speed of a query.
+const WITHOUT_ANSWERS: &str = "future,sequence,index,statistics,statistics object,default,identity,\
+    constraint,table constraint,domain constraint,foreign key,trigger,rule,event trigger";
+
 /// The catalog in which a subject, or the object that it is part of, has its name.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -117,6 +121,16 @@ impl ReportSubject {
     /// The schema and name of a table or type. They have no quotes, not even those of their own.
     pub fn find_row_type(&self) -> Option<(&str, &str)> {
         matches!(self.kind.as_str(), "table" | "type").then_some((&self.schema, &self.name))
+    }
+
+    /// The schema and name, without quotes.
+    pub fn split_name(&self) -> (&str, &str) {
+        (&self.schema, &self.name)
+    }
+
+    /// Whether a query can give another result if the object differs.
+    pub(super) fn affects_answers(&self) -> bool {
+        !self.is_aspect && !WITHOUT_ANSWERS.split(',').any(|kind| kind == self.kind)
     }
 
     /// Whether both are known to be the same object, or parts of it.

@@ -1,7 +1,7 @@
 //! The tables whose first rows are a stream's: those that it has copied, and those in
 //! `walbraid.found_empty`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use tokio_postgres::types::{Oid, ToSql, Type};
 use walbraid_reader::error::Failure;
@@ -152,11 +152,18 @@ async fn overlapping(
     rows.iter().map(|row| table_name(sql, row)).collect()
 }
 
-/// The unquoted owners of the tables for which the stream has requested a copy.
-pub async fn list_owners(session: &Session, stream: &str) -> Result<BTreeSet<String>, Failure> {
-    let select = "SELECT DISTINCT pg_get_userbyid(relowner)::text AS owner
-                  FROM walbraid.table_sync_writer JOIN pg_class c ON c.oid = relation
-                  WHERE stream = $1";
-    let rows = session.query(select, &[&stream]).await?;
-    rows.iter().map(|row| Ok(row.try_get("owner")?)).collect()
+/// The OIDs of the tables that the stream has filled, or is about to.
+pub async fn list_relations(session: &Session, stream: &str) -> Result<Vec<Oid>, Failure> {
+    let select = format!(
+        "SELECT relation FROM walbraid.found_empty_writer WHERE stream = $1
+         UNION SELECT {NAMED} FROM walbraid.table_sync_writer WHERE stream = $1"
+    );
+    let mut relations = Vec::new();
+    for row in session
+        .query_typed(&select, &[(&stream, Type::TEXT)])
+        .await?
+    {
+        relations.extend(row.try_get::<_, Option<Oid>>("relation")?);
+    }
+    Ok(relations)
 }

@@ -23,20 +23,17 @@ mod long {
                                 ON CONFLICT DO NOTHING', t);
             END LOOP; END $$";
 
-    /// If `is_complete`, the subscriber has and trusts every role, so it must refuse nothing.
+    /// If `is_complete`, the subscriber has every role, so it must refuse nothing.
     async fn check(seed: u64, is_complete: bool) {
         let seed = std::env::var("WALBRAID_SEED").map_or(seed, |text| text.parse().unwrap());
-        let (bed, mut random) = (Bed::new().await.bare(), StdRng::seed_from_u64(seed));
+        let (bed, mut random) = (Bed::new().await, StdRng::seed_from_u64(seed));
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let roles = create_roles(&bed, ["a", "b", "owner"]).await;
-        let (absent, mut config) = (format!("{}_absent", bed.name), granting(&bed));
-        let mut trusted = vec![&roles[0], &absent];
+        let (absent, config) = (format!("{}_absent", bed.name), granting(&bed));
         publisher.run(&format!("CREATE ROLE {absent}")).await;
         if is_complete {
             subscriber.run(&format!("CREATE ROLE {absent}")).await;
-            trusted.extend(&roles[1..]);
         }
-        config.set("ddl", "trusted_roles", format!("{trusted:?}"));
         let mut pipeline = bed.pipeline_with(&config).await;
         publisher.run(START).await;
         pipeline.catch_up().await;
@@ -78,7 +75,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn no_role_reads_more_where_roles_are_missing_or_untrusted() {
+    async fn no_role_reads_more_where_roles_are_missing() {
         check(2, false).await;
     }
 }

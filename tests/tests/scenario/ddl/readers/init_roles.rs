@@ -13,7 +13,7 @@ use crate::teardown::leaving::InitializedStream;
 /// `@` stands for the bed's name, which is that of the apply role.
 const APPLICATION: &str = "
     CREATE ROLE @_app; ALTER DATABASE @ OWNER TO @_app; SET ROLE @_app;
-    CREATE TYPE state AS ENUM ('open', 'paid');
+    CREATE TYPE state AS ENUM ('(a)', 'paid');
     CREATE TABLE orders (id int PRIMARY KEY, total int, note text, state state, form text);
     CREATE INDEX by_form ON orders (form);
     INSERT INTO orders VALUES (1, 10, 'kept', 'paid', '{}'); RESET ROLE";
@@ -30,7 +30,7 @@ const ADDITIONS: &str = "
     CREATE VIEW reports.whole AS SELECT * FROM orders;
     CREATE MATERIALIZED VIEW reports.cached AS SELECT id, total FROM orders;
     CREATE UNIQUE INDEX ON reports.cached (id);
-    CREATE VIEW reports.open AS SELECT id FROM orders WHERE state = 'open';
+    CREATE VIEW reports.open AS SELECT id FROM orders WHERE state = '(a)';
     CREATE VIEW reports.unrelated AS SELECT 1 AS one;
     -- Planning a query of this view runs the function.
     CREATE FUNCTION reports.guard() RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
@@ -41,7 +41,7 @@ const ADDITIONS: &str = "
     CREATE FUNCTION reports.top() RETURNS bigint RETURN (SELECT max(total) FROM orders);
     CREATE FUNCTION reports.sums() RETURNS SETOF reports.sum LANGUAGE sql AS 'TABLE reports.sum';
     CREATE TEMPORARY VIEW scratch AS SELECT total FROM orders;
-    RESET ROLE;
+    RESET ROLE; CREATE VIEW reports.audit AS SELECT id FROM orders WHERE state = '(a)';
     CREATE INDEX lowered ON orders (lower(form)); CREATE INDEX fitting ON orders (id, form);
     CREATE INDEX lowered_too ON orders (id, lower(form));
     CREATE INDEX prefixed ON orders (form text_pattern_ops)";
@@ -50,10 +50,10 @@ const SURVIVORS: &str = "
     SELECT relname, relowner, reloptions, relhasindex, obj_description(oid, 'pg_class'), relacl
     FROM pg_class WHERE relname IN ('paid', 'sum', 'cached', 'by_form', 'fitting') ORDER BY 1";
 
-/// A domain whose constraint fails the test if it runs, takes the place of the enum.
+/// A domain whose constraint names the role that runs it takes the place of the enum.
 const REPLACED_TYPE: &str = "
     CREATE FUNCTION public.trap() RETURNS boolean LANGUAGE plpgsql
-        AS $$ BEGIN RAISE 'the constraint ran'; END $$;
+        AS $$ BEGIN RAISE 'the constraint ran as %', current_user; END $$;
     CREATE DOMAIN public.trapped AS text CHECK (public.trap());
     ALTER TYPE public.state RENAME TO former; CREATE TYPE public.state AS (a public.trapped)";
 
@@ -87,7 +87,8 @@ async fn refuse(session: &Session, sql: &str) -> String {
     error.as_db_error().unwrap().message().to_owned()
 }
 
-/// The apply role can neither drop a view that is not in its way, nor have code run.
+/// The apply role can neither drop a view that is not in its way, nor have code run as the
+/// administrator.
 async fn assert_function_is_narrow(bed: &Bed) {
     let subscriber = bed.subscriber().await;
     let call = async |step: &str, view: &str| {
@@ -100,14 +101,17 @@ async fn assert_function_is_narrow(bed: &Bed) {
     assert_has(&refusal, &["uses no object of the calling role"]);
     let refusal = refuse(&applier, &call("create", "paid").await).await;
     assert_has(&refusal, &["only its owner may create it"]);
-    let steps = [
-        call("drop", "open").await,
-        REPLACED_TYPE.to_owned(),
-        call("create", "open").await,
-    ];
-    let refusal = refuse(&applier, &steps.join("; ")).await;
-    assert_has(&refusal, &["a constant of type public.state"]);
-    let analyst = format!("SET ROLE {}_analyst; {}", bed.name, steps[0]);
+    let as_analyst = format!("ran as {}_analyst", bed.name);
+    for (view, expected) in [("open", &*as_analyst), ("audit", "only its owner may")] {
+        let (drop, create) = (call("drop", view).await, call("create", view).await);
+        let refusal = refuse(&applier, &format!("{drop}; {REPLACED_TYPE}; {create}")).await;
+        assert_has(&refusal, &[expected]);
+    }
+    let analyst = format!(
+        "SET ROLE {}_analyst; {}",
+        bed.name,
+        call("drop", "open").await
+    );
     assert_has(&refuse(&subscriber, &analyst).await, &["permission denied"]);
 }
 
@@ -159,12 +163,10 @@ async fn the_views_of_another_role_do_not_stop_a_migration() {
     let status = pipeline.run(&["status", "--strict", "--verbose"]).await;
     let refresh = "REFRESH MATERIALIZED VIEW reports.cached;";
     let expected = [
-        "8 reports on local objects",
+        "6 reports on local objects",
         refresh,
         "CREATE VIEW reports.whole",
-        "CREATE MATERIALIZED VIEW reports.indexed",
-        "CREATE FUNCTION reports.top",
-        "CREATE FUNCTION reports.sums",
+        "REFRESH MATERIALIZED VIEW reports.indexed",
         "CREATE INDEX lowered ON",
         "CREATE INDEX lowered_too ON",
         "CREATE INDEX prefixed ON",
@@ -179,7 +181,8 @@ async fn the_views_of_another_role_do_not_stop_a_migration() {
     analyst
         .run(&format!("SET ROLE {}_analyst; {refresh}", bed.name))
         .await;
-    assert_eq!(analyst.value("TABLE reports.sum").await, "20");
+    let restored = "SELECT reports.top() + twice FROM reports.sums()";
+    assert_eq!(analyst.value(restored).await, "30");
     for table in saved.iter().flatten().flatten() {
         assert_eq!(
             analyst.value(&format!("SELECT total FROM {table}")).await,

@@ -74,7 +74,7 @@ impl SalesClient {
     }
 }
 
-/// Adds a column, a table, and code that needs a trusted owner. Widens a key, and changes the rows
+/// Adds a column, a table, and code. Widens a key, and changes the rows
 /// of all widened keys.
 pub(super) async fn migrate(application: &Session, release: u32) {
     for statement in [

@@ -1,0 +1,125 @@
+//! Finds the publisher's row code whose owners could act as the apply role through it.
+
+use std::collections::BTreeSet;
+
+use walbraid_catalog::TRUST_HINT;
+use walbraid_consumer::ddl::DdlReport;
+use walbraid_schemas::process::shell::shell_word;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::row_code::{CodeSearch, UntrustedCode, list_trusted, may_have_row_code};
+
+use crate::command::init::request::SqlRequest;
+use crate::config::Config;
+use crate::servers::published::list_names;
+use crate::servers::publisher::own_publication;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::table_sync::copy_targets::list;
+
+/// The tables in the schemas `$1`, or in all. A publication does not list all that `setup` creates.
+const TABLES: &str = "
+SELECT c.oid, nspname::text AS schema, relname::text AS name,
+    relkind = 'p' OR relpersistence = 'u' AS is_unlisted
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'
+    AND NOT starts_with(nspname, 'walbraid') AND (nspname = ANY ($1::text[]::name[]) OR $1 = '{}')";
+
+/// The code in the stream's tables whose owners are not trusted. The stream's own publication need
+/// not exist yet.
+pub(crate) async fn find_untrusted(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<Vec<UntrustedCode>, Stop> {
+    // The planner overestimates these queries, and would compile them.
+    publisher.run("SET jit = off").await?;
+    if !may_have_row_code(publisher).await.or_stop("publisher")? {
+        return Ok(Vec::new());
+    }
+    let options = &config.consumer.replication;
+    let is_planned = (own_publication::find_missing(config, publisher).await?).is_some();
+    let request = SqlRequest::for_own_publication(config).filter(|_| is_planned);
+    let (mut chosen, mut published) = (&[][..], None);
+    match &request {
+        Some(request) => chosen = request.list_chosen_schemas(),
+        None => {
+            let names = list_names(config, publisher).await?.into_publisher_names();
+            published = Some(BTreeSet::from_iter(names));
+        }
+    }
+    let (mut relations, mut schemas) = (Vec::new(), BTreeSet::new());
+    for row in publisher.fetch_all(TABLES, &[&chosen]).await? {
+        let table: (String, String) = (row.get("schema"), row.get("name"));
+        let is_published = published.as_ref().is_none_or(|all| {
+            all.contains(&table)
+                || row.get("is_unlisted") && all.iter().any(|(schema, _)| *schema == table.0)
+        });
+        let (schema, name) = table;
+        if is_published
+            && !config
+                .producer
+                .publisher
+                .exclusions
+                .excludes_table(&schema, &name)
+            && !options.excludes(&config.schema_map().rename_schema(&schema), &name)
+        {
+            relations.push(row.get("oid"));
+            schemas.insert(schema);
+        }
+    }
+    let trusted = list_trusted(subscriber, &options.trusted_roles).await;
+    let trusted = trusted.or_stop("subscriber")?;
+    let search = CodeSearch {
+        relations: &relations,
+        schemas: &Vec::from_iter(schemas),
+        ..CodeSearch::default()
+    };
+    let found = search.find_untrusted(publisher, &trusted).await;
+    found.or_stop("publisher")
+}
+
+/// The error of a `setup` that has found such code, with both remedies.
+pub(crate) fn refuse(config: &Config, found: &[UntrustedCode]) -> Option<Stop> {
+    found.first()?;
+    let owners = BTreeSet::from_iter(found.iter().map(|code| code.owner.clone()));
+    let owners = Vec::from_iter(owners);
+    let objects = Vec::from_iter(found.iter().map(|code| &code.object));
+    let role = config.consumer.subscriber.connect.user();
+    let message = format!(
+        "code of {} would run as role {role} while rows are applied; nothing was changed",
+        list(&owners)
+    );
+    let all = [&config.consumer.replication.trusted_roles[..], &owners].concat();
+    let options = String::from_iter(
+        owners
+            .iter()
+            .map(|one| format!(" --owner {}", shell_word(one))),
+    );
+    let hint = format!(
+        "If the owners may do whatever role {role} can on the subscriber, set \"ddl.trusted_roles\", \
+         or WALBRAID_DDL_TRUSTED_ROLES={}, for this command and for `walbraid run`. Or give \
+         walbraid a role of its own, which is no superuser: `walbraid init --goal replica{options}` \
+         writes the SQL for that.",
+        shell_word(&all.join(","))
+    );
+    let detail = format!(
+        "Constraints, indexes, defaults, generated columns or domains use: {}.",
+        list(&objects)
+    );
+    Some(
+        Stop::new(StopKind::MissingRight, message)
+            .detail(detail)
+            .hint(hint),
+    )
+}
+
+/// One finding of a comparison for each owner.
+pub(crate) fn report(found: &[UntrustedCode]) -> Vec<DdlReport> {
+    let mut owners = BTreeSet::new();
+    let first = found.iter().filter(|code| owners.insert(&code.owner));
+    Vec::from_iter(first.map(|code| {
+        let (object, owner) = (&code.object, &code.owner);
+        let reason =
+            format!("has code that runs while rows are applied, such as {object}. {TRUST_HINT}");
+        DdlReport::of_drift(&format!("role {owner}"), &reason)
+    }))
+}
