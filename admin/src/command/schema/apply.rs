@@ -21,8 +21,8 @@ use super::replicated::ReplicatedDdl;
 use crate::config::Config;
 use crate::operator::options::SchemaApplyArgs;
 use crate::operator::{Operator, confirm};
-use crate::schema::ddl::refreshes;
 use crate::schema::ddl::reports;
+use crate::schema::ddl::{refreshes, row_code};
 use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
@@ -119,6 +119,7 @@ impl ApplyCommand<'_> {
     async fn prepare(&mut self, comparison: &SchemaComparison) -> Result<(), Stop> {
         let plan = comparison.plan(self.options.allow_drop);
         self.migration.servers.require_roles(&plan.roles).await?;
+        self.refuse_untrusted_code(comparison, &plan).await?;
         let schemas = [&comparison.source, &comparison.target];
         let misfits = self
             .backlog
@@ -153,6 +154,18 @@ impl ApplyCommand<'_> {
         table_sync::clear_deferred(subscriber, stream).await?;
         self.migration.copied.extend(misfits);
         Ok(())
+    }
+
+    async fn refuse_untrusted_code(
+        &self,
+        comparison: &SchemaComparison,
+        plan: &MigrationPlan,
+    ) -> Result<(), Stop> {
+        let (config, servers) = (self.config, &self.migration.servers);
+        let mut found =
+            row_code::find_untrusted(config, &servers.publisher, &servers.subscriber).await?;
+        row_code::retain_planned(config, &mut found, plan, &comparison.source);
+        row_code::refuse(config, &found).map_or(Ok(()), Err)
     }
 
     /// Says which rows and values the plan and its copies remove, and asks for confirmation.

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::TRUST_HINT;
+use walbraid_catalog::{
+    CatalogObject, CatalogSchema, MigrationPlan, ObjectKind, StepAction, TRUST_HINT,
+};
 use walbraid_consumer::ddl::DdlReport;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::process::shell::shell_word;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::row_code::{CodeSearch, UntrustedCode, list_trusted, may_have_row_code};
@@ -77,7 +80,30 @@ pub(crate) async fn find_untrusted(
     found.or_stop("publisher")
 }
 
-/// The error of a `setup` that has found such code, with both remedies.
+/// Keeps the code that the plan would define, or whose table or domain it would give an expression.
+pub(crate) fn retain_planned(
+    config: &Config,
+    found: &mut Vec<UntrustedCode>,
+    plan: &MigrationPlan,
+    source: &CatalogSchema,
+) {
+    let defining = plan.steps.iter().filter(|step| match &step.action {
+        StepAction::Alter(fact) => matches!(fact.as_str(), "default" | "definition"),
+        action => *action == StepAction::Create,
+    });
+    let objects = defining.filter_map(|step| source.get(&step.object));
+    let is_plain =
+        |one: &CatalogObject| one.id.kind == ObjectKind::Column && one.fact("generated").is_none();
+    let with_code = objects.filter(|one| !is_plain(one));
+    let wholes = with_code.filter_map(|one| source.list_wholes(one).last()?.id.to_reported_name());
+    let planned = BTreeSet::from_iter(wholes.map(|one| TableName::new(one.schema, one.name)));
+    found.retain(|code| {
+        let schema = config.schema_map().rename_schema(&code.schema);
+        planned.contains(&TableName::new(schema, code.name.as_str()))
+    });
+}
+
+/// The error of a command that would create such code, with both remedies.
 pub(crate) fn refuse(config: &Config, found: &[UntrustedCode]) -> Option<Stop> {
     found.first()?;
     let owners = BTreeSet::from_iter(found.iter().map(|code| code.owner.clone()));
@@ -97,8 +123,8 @@ pub(crate) fn refuse(config: &Config, found: &[UntrustedCode]) -> Option<Stop> {
     let hint = format!(
         "If the owners may do whatever role {role} can on the subscriber, set \"ddl.trusted_roles\", \
          or WALBRAID_DDL_TRUSTED_ROLES={}, for this command and for `walbraid run`. Or give \
-         walbraid a role of its own, which is no superuser: `walbraid init --goal replica{options}` \
-         writes the SQL for that.",
+         walbraid a role of its own, which is no superuser: unset the WALBRAID_ variables, and follow \
+         `walbraid help replica`, with{options}.",
         shell_word(&all.join(","))
     );
     let detail = format!(

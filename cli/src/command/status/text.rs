@@ -131,7 +131,10 @@ fn print_reports(subscriber: &SubscriberStatus, is_verbose: bool, lines_max: usi
     lines.iter().for_each(advice);
     if reports.iter().any(DdlReport::is_drift) {
         advice(format_args!("HINT:  {DRIFT_HINT}"));
-    } else if reports.iter().any(|report| report.is_compared) {
+    } else if reports
+        .iter()
+        .any(|one| one.is_compared && !one.is_refresh())
+    {
         advice("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
     }
     let notes = reports::describe_first(&subscriber.schema_notes, "", lines_max);

@@ -94,7 +94,7 @@ async fn row_code_needs_trust_and_then_finds_the_applications_names() {
     let refusal = bed.not_set_up(&config).run(&["setup"]).await;
     let remedies = [
         &format!("WALBRAID_DDL_TRUSTED_ROLES={owner}"),
-        &format!("init --goal replica --owner {owner}"),
+        &format!("help replica`, with --owner {owner}"),
         "function public.half(integer)",
     ];
     assert_has(&refusal.stops(MISSING_RIGHT), &remedies);

@@ -62,7 +62,16 @@ mod long {
         let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
         let definition = r#""y" integer DEFAULT "own"."f"(1)"#;
         assert!(message.contains(definition), "{message}");
-        let printed = pipeline.run(&["schema", "apply", "--yes"]).await.stdout;
+        let refusal = pipeline.fail(12, &["schema", "apply", "--yes"]).await;
+        assert_has(
+            &refusal,
+            &["default value for column y", "ddl.trusted_roles"],
+        );
+        let trust = format!("--set=ddl.trusted_roles={}", bed.name);
+        let printed = pipeline
+            .run(&["schema", "apply", "--yes", &trust])
+            .await
+            .stdout;
         let statement = r#"ALTER TABLE ONLY "own"."t" ALTER "y" SET DEFAULT "own"."f"(1)"#;
         assert!(printed.contains("If the consumer has stopped"), "{printed}");
         let subscriber = bed.subscriber().await;
