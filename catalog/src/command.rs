@@ -24,8 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use walbraid_schemas::Stop;
 use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sandbox::{SANDBOX_SCHEMA_PREFIX, Sandbox};
 use walbraid_schemas::sql::quote::{identifier, qualified, readable};
-use walbraid_schemas::sql::sandbox::{SANDBOX_SCHEMA_PREFIX, Sandbox};
 
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName};
 pub use self::admission::TRUST_HINT;

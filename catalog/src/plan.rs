@@ -17,7 +17,7 @@ pub(crate) mod statements;
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::sql::sandbox::Sandbox;
+use walbraid_schemas::sandbox::Sandbox;
 
 use crate::object::{CatalogSchema, ObjectId};
 

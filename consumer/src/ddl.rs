@@ -16,7 +16,7 @@ mod inherited_checks;
 mod moves;
 mod needed_enums;
 mod other_streams;
-pub(crate) mod refreshes;
+mod refreshes;
 mod row_code;
 mod row_mapper;
 mod row_worker;

@@ -18,6 +18,7 @@ pub mod inventory;
 pub mod lsn;
 pub mod process;
 pub mod row;
+pub mod sandbox;
 pub mod schema_map;
 pub mod sql;
 pub mod table;

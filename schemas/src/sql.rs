@@ -6,5 +6,4 @@ pub(crate) mod object_name;
 pub mod pattern;
 pub mod quote;
 pub mod restricted_calls;
-pub mod sandbox;
 pub mod work_table;

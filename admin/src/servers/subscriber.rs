@@ -16,8 +16,8 @@ use walbraid_schemas::error::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
 use walbraid_subscriber::inspect::server;
+use walbraid_subscriber::state_role::STATE_ROLE_PREFIX;
 use walbraid_subscriber::store::schema;
-use walbraid_subscriber::store::schema::state_role::STATE_ROLE_PREFIX;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;

@@ -5,8 +5,8 @@
 //! its object has at that moment. If the owner lacks a privilege for that, the apply role acts.
 
 use walbraid_schemas::ddl::ChangeSubject;
+use walbraid_schemas::sandbox::SandboxRole;
 use walbraid_schemas::sql::quote::{identifier, literal};
-use walbraid_schemas::sql::sandbox::SandboxRole;
 
 use super::admission::has_row_code;
 use super::{CommandPlanner, CommandStep};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::sql::sandbox::{Sandbox, SandboxRole};
+use walbraid_schemas::sandbox::{Sandbox, SandboxRole};
 
 use super::{StepAction, statements};
 use crate::name::{list_names, split_name};

@@ -14,8 +14,8 @@ use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, Step
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::Stop;
 use walbraid_schemas::process::shell::shell_word;
+use walbraid_schemas::sandbox::{PINNED_SEARCH_PATH, Sandbox};
 use walbraid_schemas::sql::quote;
-use walbraid_schemas::sql::sandbox::{PINNED_SEARCH_PATH, Sandbox};
 use walbraid_subscriber::store::marks;
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};

@@ -5,7 +5,7 @@
 
 use walbraid_catalog::{CommandPlanner, TRUST_HINT, label_subject};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::sql::sandbox::PINNED_SEARCH_PATH;
+use walbraid_schemas::sandbox::PINNED_SEARCH_PATH;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::marks::written_tables;

@@ -13,7 +13,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::process::shell::shell_word;
-use walbraid_schemas::sql::sandbox::{Sandbox, SandboxRole, may_lack_privilege, with_search_path};
+use walbraid_schemas::sandbox::{Sandbox, SandboxRole, may_lack_privilege, with_search_path};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::savepoint::{attempt, describe_confined, read_refusal};
 use walbraid_subscriber::local_views::{BlockedStatement, may_be_blocked, may_be_misfit};

@@ -16,4 +16,5 @@ pub mod metrics;
 pub mod prepared;
 pub mod row_code;
 pub mod sequences;
+pub mod state_role;
 pub mod store;

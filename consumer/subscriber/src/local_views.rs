@@ -17,8 +17,8 @@ mod queries;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::sandbox::{RUN_IN_SANDBOX, Sandbox, SandboxRole};
 use walbraid_schemas::sql::quote::literal;
-use walbraid_schemas::sql::sandbox::{RUN_IN_SANDBOX, Sandbox, SandboxRole};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 pub use self::blockers::{BlockedStatement, may_be_blocked};

@@ -1,10 +1,12 @@
 //! Refreshes a materialized view as the application would. PostgreSQL runs it as the view's owner.
 
+pub mod requests;
+
 use tokio_postgres::Client;
 use tokio_postgres::types::{Oid, Type};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::sandbox::expand_traces;
 use walbraid_schemas::sql::quote::literal;
-use walbraid_schemas::sql::sandbox::expand_traces;
 
 use crate::row_code::{CodeSearch, DEFAULT_SEARCH_PATH};
 

@@ -11,7 +11,7 @@ use walbraid_schemas::sql::mentions::expand_mentions;
 use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::sql::restricted_calls::expand_restricted_calls;
 
-use crate::store::schema::state_role::select_state_roles;
+use crate::state_role::select_state_roles;
 
 static REACHED: LazyLock<String> = LazyLock::new(|| {
     expand_restricted_calls(&expand_mentions(include_str!("row_code/reached.sql")))

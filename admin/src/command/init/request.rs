@@ -14,8 +14,7 @@ use crate::config::draft::ConfigDraft;
 use crate::config::init_comment::PREFIX;
 use crate::operator::options::SqlServer;
 use crate::operator::options::init::{InitArgs, StreamGoal};
-
-const DEFAULT_SCHEMA: &str = "public";
+use crate::servers::publisher::own_publication::assume_schemas;
 
 /// The key of the schema map.
 pub(super) const SCHEMA_MAP_KEY: &str = "subscriber.schemas";
@@ -75,7 +74,7 @@ impl SqlRequest {
             ..Self::default()
         };
         if request.schemas.is_empty() {
-            request.assume_schemas(config.schema_map());
+            request.schemas = assume_schemas(config.schema_map(), request.is_whole);
         }
         Some(request)
     }
@@ -83,14 +82,6 @@ impl SqlRequest {
     /// Empty if the request covers the whole database.
     pub(crate) fn list_chosen_schemas(&self) -> &[String] {
         if self.is_whole { &[] } else { &self.schemas }
-    }
-
-    fn assume_schemas(&mut self, map: &SchemaMap) {
-        let keeps_name = map.to_subscriber(DEFAULT_SCHEMA) == Some(DEFAULT_SCHEMA);
-        if map.is_empty() || self.is_whole && keeps_name {
-            self.schemas.push(DEFAULT_SCHEMA.to_owned());
-        }
-        (self.schemas).extend(map.pairs().map(|(source, _)| source.to_owned()));
     }
 
     /// Overrides the fields for which options are given.
@@ -105,7 +96,7 @@ impl SqlRequest {
             self.is_whole = false;
         } else if self.schemas.is_empty() {
             self.is_whole = self.is_migration || self.publication.is_some() && map.is_empty();
-            self.assume_schemas(map);
+            self.schemas = assume_schemas(map, self.is_whole);
         }
         for (field, given) in [
             (&mut self.owners, &options.owners),

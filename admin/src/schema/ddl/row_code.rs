@@ -11,7 +11,6 @@ use walbraid_schemas::process::shell::shell_word;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::row_code::{CodeSearch, UntrustedCode, list_trusted, may_have_row_code};
 
-use crate::command::init::request::SqlRequest;
 use crate::config::Config;
 use crate::servers::published::list_names;
 use crate::servers::publisher::own_publication;
@@ -40,14 +39,15 @@ pub(crate) async fn find_untrusted(
     }
     let options = &config.consumer.replication;
     let is_planned = (own_publication::find_missing(config, publisher).await?).is_some();
-    let request = SqlRequest::for_own_publication(config).filter(|_| is_planned);
-    let (mut chosen, mut published) = (&[][..], None);
-    match &request {
-        Some(request) => chosen = request.list_chosen_schemas(),
-        None => {
-            let names = list_names(config, publisher).await?.into_publisher_names();
-            published = Some(BTreeSet::from_iter(names));
-        }
+    let (mut chosen, mut published) = (Vec::new(), None);
+    if !is_planned {
+        let names = list_names(config, publisher).await?.into_publisher_names();
+        published = Some(BTreeSet::from_iter(names));
+    } else if !config.is_whole() {
+        chosen = match &config.init.schemas[..] {
+            [] => own_publication::assume_schemas(config.schema_map(), false),
+            named => named.to_vec(),
+        };
     }
     let (mut relations, mut schemas) = (Vec::new(), BTreeSet::new());
     for row in publisher.fetch_all(TABLES, &[&chosen]).await? {

@@ -9,8 +9,8 @@ use walbraid_catalog::{
     CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
 };
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sandbox::{Sandbox, may_lack_privilege};
 use walbraid_schemas::sql::quote::{identifier, literal};
-use walbraid_schemas::sql::sandbox::{Sandbox, may_lack_privilege};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::local_views::{BlockedStatement, LiftedViews, may_be_blocked};
 use walbraid_subscriber::row_code::list_trusted;

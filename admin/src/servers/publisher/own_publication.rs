@@ -4,6 +4,7 @@
 
 use walbraid_producer::SLOTS_OF_DATABASE;
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::sql::quote::{identifier, literal};
 
 use super::identity_changes::SCHEMA_CHANGES;
@@ -13,6 +14,16 @@ use crate::servers::script::{locks, run_script};
 use crate::servers::session::Session;
 
 const MARK: &str = "Created by walbraid setup";
+
+const DEFAULT_SCHEMA: &str = "public";
+
+/// The publisher's schemas that a stream is about if the user has named none.
+pub(crate) fn assume_schemas(map: &SchemaMap, is_whole: bool) -> Vec<String> {
+    let keeps_name = map.to_subscriber(DEFAULT_SCHEMA) == Some(DEFAULT_SCHEMA);
+    let default = (map.is_empty() || is_whole && keeps_name).then_some(DEFAULT_SCHEMA);
+    let mapped = map.pairs().map(|(source, _)| source);
+    Vec::from_iter(default.into_iter().chain(mapped).map(str::to_owned))
+}
 
 /// The statements that mark a new publication. Another stream's capture must not report them.
 pub(crate) fn write_mark(name: &str) -> String {

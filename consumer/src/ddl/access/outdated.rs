@@ -5,7 +5,7 @@
 
 use walbraid_catalog::{CatalogAddress, ObjectLabel};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::sql::sandbox::{Sandbox, SandboxRole};
+use walbraid_schemas::sandbox::{Sandbox, SandboxRole};
 use walbraid_subscriber::database::savepoint::attempt;
 use walbraid_subscriber::store::reports::DdlReport;
 

@@ -11,13 +11,13 @@ use tokio::time::sleep;
 use walbraid_reader::error::Failure;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::materialized_views::RefreshManner;
+use walbraid_subscriber::materialized_views::requests::{find_view, forget_failures, refresh};
 use walbraid_subscriber::row_code::list_trusted;
 use walbraid_subscriber::store::reports::{DdlReport, clear_reports, read_reports};
 use walbraid_subscriber::store::table_sync::read_work;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use crate::ddl::refreshes::{find_view, forget_failures, refresh};
 
 /// About the longest that a refresh blocks the stream.
 const POLL: Duration = Duration::from_millis(200);

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
+use walbraid_schemas::sandbox::RUN_IN_SANDBOX;
 use walbraid_schemas::sql::restricted_calls::expand_restricted_calls;
-use walbraid_schemas::sql::sandbox::RUN_IN_SANDBOX;
 
 /// The statements of the administrator's function, whose parameters are `step` and `view_id`.
 pub static RUN_STEP: LazyLock<String> = LazyLock::new(|| {

@@ -8,7 +8,6 @@
 //! consumer of the previous release may keep running during an upgrade, until it is restarted.
 
 pub mod blockers;
-pub mod state_role;
 
 use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
@@ -155,7 +154,7 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
     let (from, installed) = match found {
         None => {
             drop_if_unused(client).await?;
-            state_role::assume_state_role(client).await?;
+            crate::state_role::assume_state_role(client).await?;
             (0, Installed::Made)
         }
         Some(VERSION) => return Ok(Installed::Found),

@@ -175,7 +175,7 @@ async fn a_migration_runs_no_code_of_an_analyst_as_the_apply_role() {
         &["view reports.cached", "changed a table, other code"],
     );
     subscriber
-        .run("TABLE reports.json; TABLE reports.filled")
+        .run("TABLE reports.json LIMIT 0; TABLE reports.filled")
         .await;
     pipeline.terminate().await;
 }

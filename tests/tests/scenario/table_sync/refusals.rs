@@ -7,7 +7,8 @@ async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
     let bed = Bed::new().await.bare();
     let (publisher, subscriber) = bed.sessions().await;
     bed.both(
-        "CREATE TABLE known (id int PRIMARY KEY); CREATE TABLE made (id int PRIMARY KEY);
+        "CREATE SCHEMA side; SET search_path = public, side;
+         CREATE TABLE side.known (id int PRIMARY KEY); CREATE TABLE made (id int PRIMARY KEY);
          CREATE FUNCTION is_new(int) RETURNS bool LANGUAGE sql
              AS 'SELECT NOT EXISTS (SELECT FROM known WHERE id = $1)';
          CREATE TABLE reading (id int PRIMARY KEY CHECK (is_new(id)));
@@ -16,8 +17,9 @@ async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
     .await;
     publisher
         .run(
-            "INSERT INTO reading VALUES (1); INSERT INTO old VALUES (-1);
-             ALTER TABLE made ADD twice int; INSERT INTO made VALUES (1, 2), (2, 5)",
+            "SET search_path = public, side; INSERT INTO reading VALUES (1);
+             INSERT INTO old VALUES (-1); ALTER TABLE made ADD twice int;
+             INSERT INTO made VALUES (1, 2), (2, 5)",
         )
         .await;
     subscriber
@@ -37,7 +39,7 @@ async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
         (
             "reading",
             "SET search_path",
-            "ALTER FUNCTION is_new SET search_path = public",
+            "ALTER FUNCTION is_new SET search_path = side",
         ),
         (
             "made",

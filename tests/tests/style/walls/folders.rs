@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "schemas/src",
         "incarnation lsn process sql xid < avro error < table < text < row < envelope \
-         < chain exclusion schema_map < inventory < ddl table_sync",
+         < chain exclusion schema_map < inventory < ddl sandbox table_sync",
     ),
     (
         "catalog/src",
@@ -46,8 +46,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("consumer/reader/src", "error < log"),
     (
         "consumer/subscriber/src",
-        "config metrics < database < store < marks hold diagnostics local_views prepared sequences \
-         < conflicts < inspect",
+        "config metrics state_role < row_code < database < store < materialized_views \
+         < marks hold diagnostics local_views prepared sequences < conflicts < inspect",
     ),
     (
         "consumer/src",

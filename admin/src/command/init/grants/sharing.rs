@@ -4,7 +4,7 @@
 //! The script of any other stream only joins that role if it exists.
 
 use walbraid_schemas::sql::quote::{identifier, literal};
-use walbraid_subscriber::store::schema::state_role::{STATE_ROLE_PREFIX, select_state_roles};
+use walbraid_subscriber::state_role::{STATE_ROLE_PREFIX, select_state_roles};
 use walbraid_subscriber::store::schema_maps::build_if_foreign_target;
 
 use super::GrantScript;

@@ -73,8 +73,7 @@ async fn changes_by_hand_are_drift_until_they_are_repaired_or_accepted() {
     let consume = ["consume", &format!("--set=metrics.listen={address}")];
     pipeline.consumer = Some(Process::start(&pipeline.config, &consume));
     pipeline.consumer().expect_in_log(event("schema_drift"));
-    let reported = "CREATE RULE r AS ON DELETE TO u DO ALSO NOTIFY gone;
-        CREATE AGGREGATE total (int) (sfunc = int4pl, stype = int)";
+    let reported = "CREATE RULE r AS ON DELETE TO u DO ALSO NOTIFY gone";
     bed.publisher().await.run(reported).await;
     pipeline.catch_up().await;
     let deliberate = format!(

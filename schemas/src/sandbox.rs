@@ -15,8 +15,8 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use super::quote::{identifier, literal};
 use crate::inventory::TableName;
+use crate::sql::quote::{identifier, literal};
 
 /// The start of the name of the schema that exists while a statement runs.
 pub const SANDBOX_SCHEMA_PREFIX: &str = "walbraid_sandbox_";

@@ -20,7 +20,7 @@ pub fn select_state_roles() -> String {
 }
 
 /// Switches to the state role until the transaction ends, if the session's role is its member.
-pub(super) async fn assume_state_role(client: &Client) -> Result<(), Error> {
+pub(crate) async fn assume_state_role(client: &Client) -> Result<(), Error> {
     let switch = format!(
         "SELECT pg_catalog.set_config('role', rolname::text, true)
          FROM ({} AND pg_catalog.pg_has_role(r.oid, 'USAGE') ORDER BY r.oid DESC LIMIT 1) found",
