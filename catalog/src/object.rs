@@ -8,7 +8,7 @@ use walbraid_schemas::inventory::TableName;
 /// The name of the fact that holds the order of a table's columns.
 pub(crate) const COLUMN_ORDER: &str = "column order";
 
-/// The name of the fact that lists the `=` operators which an object uses and that are not built in.
+/// The name of the fact that lists an object's `=` operators, apart from the built-in ones.
 pub(crate) const OPERATORS: &str = "operators";
 
 /// The facts that PostgreSQL prints from a stored expression.

@@ -102,7 +102,7 @@ impl CatalogObject {
         // The captures of 0.3.0 to 0.7.0 have stored some facts as notes with a plus sign.
         let stored = object.notes.extract_if(.., |name, _| name.starts_with('+'));
         (object.facts).extend(stored.map(|(name, value)| (name[1..].to_owned(), value)));
-        // The query has this fact only below an invalid index, which needs a statement to attach it.
+        // The query has this fact only below an invalid index, which needs an ATTACH.
         if let Some(parent) = object.notes.get("parent index") {
             (object.facts).insert("attached to".to_owned(), parent.clone());
         }

@@ -70,7 +70,8 @@ pub struct Sandbox {
 }
 
 /// Fills in the checks that a role's code has done nothing but compute. `{session traces}` and
-/// `{write traces}` are texts that differ after it has done more, and `{refuse traces}` raises the error.
+/// `{write traces}` are texts that differ after it has done more, and `{refuse traces}` raises the
+/// error.
 pub fn expand_traces(template: &str) -> String {
     template
         .replace(

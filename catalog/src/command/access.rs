@@ -96,7 +96,8 @@ impl<'a> AccessPlanner<'a> {
     }
 
     /// The views and routines that the command has left different from the publisher's, each with
-    /// its label and address. `is_refused` says whether the object with this label was only reported.
+    /// its label and address. `is_refused` says whether the object with this label was only
+    /// reported.
     pub fn find_stale(
         &self,
         holders: &AccessHolders,

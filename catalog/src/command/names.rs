@@ -73,11 +73,13 @@ impl CommandPlanner<'_> {
             let former = former_name(subject).map(|one| reference(subject, &one.schema, &one.name));
             let select_owner = |name: &str| match subject.kind.as_str() {
                 "ROUTINE" => format!(
-                    "SELECT FROM pg_proc WHERE oid = to_regprocedure({}) AND pg_get_userbyid(proowner)",
+                    "SELECT FROM pg_proc WHERE oid = to_regprocedure({}) \
+                     AND pg_get_userbyid(proowner)",
                     literal(name)
                 ),
                 _ => format!(
-                    "SELECT FROM pg_class WHERE oid = to_regclass({}) AND pg_get_userbyid(relowner)",
+                    "SELECT FROM pg_class WHERE oid = to_regclass({}) \
+                     AND pg_get_userbyid(relowner)",
                     literal(name)
                 ),
             };

@@ -1,7 +1,7 @@
 //! Decides which statements run in a [`Sandbox`], and as which role.
 //!
-//! The expressions of tables and domains also run when rows are applied, so they are either harmless
-//! or trusted. Their sandbox keeps the session's role, and only sets the search path.
+//! The expressions of tables and domains also run when rows are applied, so they are either
+//! harmless or trusted. Their sandbox keeps the session's role, and only sets the search path.
 
 use std::collections::BTreeSet;
 

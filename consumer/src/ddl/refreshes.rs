@@ -1,8 +1,8 @@
 //! Follows the publisher's refreshes of materialized views.
 //!
-//! A quick refresh runs in the publisher's transaction, so it reads the same rows. Any other becomes
-//! a report, and the loader runs it beside the stream, on the rows of that moment. A view whose
-//! refresh fails is left unpopulated, so that nobody reads its former rows.
+//! A quick refresh runs in the publisher's transaction, so it reads the same rows. Any other
+//! becomes a report, and the loader runs it beside the stream, on the rows of that moment. A view
+//! whose refresh fails is left unpopulated, so that nobody reads its former rows.
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;

@@ -151,8 +151,8 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
-    /// Takes the subscriber's own objects out of the way of a step that they have made fail. Returns
-    /// whether there were any.
+    /// Takes the subscriber's own objects out of the way of a step that they have made fail.
+    /// Returns whether there were any.
     async fn lift_obstacles(
         &mut self,
         step: &CommandStep,

@@ -1,5 +1,5 @@
-//! Takes the subscriber's own views, routines, constraints and indexes out of a migration's way, and
-//! creates them again.
+//! Takes the subscriber's own views, routines, constraints and indexes out of a migration's way,
+//! and creates them again.
 //!
 //! All of it happens in the migration's transaction. Invariants:
 //!
@@ -36,7 +36,8 @@ const BLOCKING_VIEWS: &str = include_str!("local_views/blocking_views.sql");
 /// The function's owner can make it run with the apply role's privileges, so it must be a role that
 /// can get those anyway. A function from before 0.8.0 lacks the sandbox `$2`.
 const FIND_FUNCTION: &str = "
-SELECT strpos(prosrc, $2) > 0 AS has_sandbox FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+SELECT strpos(prosrc, $2) > 0 AS has_sandbox
+FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
 JOIN pg_roles r ON r.oid = proowner
 WHERE (nspname, proname, proargtypes::text) = ($1, 'run_step', '25 26')
     AND prosecdef AND nspowner = proowner

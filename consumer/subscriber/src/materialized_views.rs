@@ -99,8 +99,8 @@ impl MaterializedView {
         }))
     }
 
-    /// The statement that fills it, with the settings of an ordinary session. It fails if the view's
-    /// functions write a row or change code, which the stream does if the publisher's did.
+    /// The statement that fills it, with the settings of an ordinary session. It fails if the
+    /// view's functions write a row or change code, which the stream does if the publisher's did.
     pub fn refresh_sql(&self, manner: RefreshManner<'_>) -> String {
         let refresh = |words: &str| {
             let sql = format!("REFRESH MATERIALIZED VIEW {words}{}", self.name);

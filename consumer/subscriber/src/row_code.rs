@@ -141,7 +141,8 @@ pub async fn may_have_row_code(client: &Client) -> Result<bool, Error> {
 pub fn select_search_path(trusted: &[String], expects_calls: bool) -> String {
     let trusted = Vec::from_iter(trusted.iter().map(|role| literal(role))).join(", ");
     format!(
-        r#"SELECT concat('pg_catalog, ', CASE WHEN {expects_calls} OR EXISTS ({CALLED_ROUTINES}) THEN (
+        r#"SELECT concat('pg_catalog, ',
+            CASE WHEN {expects_calls} OR EXISTS ({CALLED_ROUTINES}) THEN (
             SELECT string_agg(quote_ident(nspname) || ', ', '' ORDER BY place)
             FROM regexp_matches({DEFAULT_SEARCH_PATH}, '(?:"[^"]*")+|[^, ]+', 'g')
                 WITH ORDINALITY listed (item, place)

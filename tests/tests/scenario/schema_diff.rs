@@ -219,7 +219,7 @@ async fn the_whole_schema_is_created_with_its_owners_and_grants() {
     publisher.run(&schema).await;
     let mut config = bed.config();
     config.text("snapshot", "mode", "initial");
-    config.set("ddl", "trusted_roles", &format!("[\"{role}\"]"));
+    config.set("ddl", "trusted_roles", format!("[\"{role}\"]"));
     let mut pipeline = bed.not_set_up(&config);
     let setup = ["setup", "--create-schema=all"];
     let login = format!("{role}_login");

@@ -121,10 +121,10 @@ pub(crate) fn refuse(config: &Config, found: &[UntrustedCode]) -> Option<Stop> {
             .map(|one| format!(" --owner {}", shell_word(one))),
     );
     let hint = format!(
-        "If the owners may do whatever role {role} can on the subscriber, set \"ddl.trusted_roles\", \
-         or WALBRAID_DDL_TRUSTED_ROLES={}, for this command and for `walbraid run`. Or give \
-         walbraid a role of its own, which is no superuser: unset the WALBRAID_ variables, and follow \
-         `walbraid help replica`, with{options}.",
+        "If the owners may do whatever role {role} can on the subscriber, set \
+         \"ddl.trusted_roles\", or WALBRAID_DDL_TRUSTED_ROLES={}, for this command and for \
+         `walbraid run`. Or give walbraid a role of its own, which is no superuser: unset the \
+         WALBRAID_ variables, and follow `walbraid help replica`, with{options}.",
         shell_word(&all.join(","))
     );
     let detail = format!(

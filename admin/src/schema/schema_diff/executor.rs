@@ -279,8 +279,8 @@ impl StepExecutor<'_> {
         outcomes.try_for_each(|(step, result)| result.map_err(|error| (step, error)))
     }
 
-    /// Runs a step in its sandbox. If a privilege is lacking there, the session's role runs it for a
-    /// trusted owner, and installs an extension, whose script is not its owner's code.
+    /// Runs a step in its sandbox. If a privilege is lacking there, the session's role runs it for
+    /// a trusted owner, and installs an extension, whose script is not its owner's code.
     async fn run_confined(
         &self,
         step: &MigrationStep,

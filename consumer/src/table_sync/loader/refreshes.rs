@@ -1,9 +1,9 @@
 //! Refreshes the materialized views that await it, once every table is ready.
 //!
 //! Races:
-//! 1. *The publisher refreshes the view again meanwhile.* That renews the request, which then stays.
-//! 2. *The stream needs a lock that the refresh holds, as for a TRUNCATE or a migration.* The refresh
-//!    is cancelled, and starts again.
+//! 1. *The publisher refreshes the view again meanwhile.* That renews the request, so it stays.
+//! 2. *The stream needs a lock that the refresh holds, as for a TRUNCATE or a migration.* The
+//!    refresh is cancelled, and starts again.
 
 use std::time::Duration;
 

@@ -99,8 +99,8 @@ impl DdlReport {
         }
     }
 
-    /// The report of a view or routine that is not the publisher's, and has been closed. The lines of
-    /// `reason` after the first hold its former definition.
+    /// The report of a view or routine that is not the publisher's, and has been closed. The lines
+    /// of `reason` after the first hold its former definition.
     pub fn of_stale(label: &str, reason: &str, commit_lsn: Lsn) -> Self {
         Self::of_kind(ReportKind::Stale, label, reason, commit_lsn)
     }

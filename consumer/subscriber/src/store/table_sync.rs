@@ -278,8 +278,8 @@ pub struct PendingWork {
     pub copies: u32,
     /// Whether a loaded table is waiting for the lanes' progress.
     pub is_catching_up: bool,
-    /// Whether a view awaits a refresh, or the lanes have reached a deferred statement other than an
-    /// index build.
+    /// Whether a view awaits a refresh, or the lanes have reached a deferred statement other than
+    /// an index build.
     pub has_ddl: bool,
     pub has_marks: bool,
     pub has_index_builds: bool,

@@ -86,8 +86,10 @@ async fn an_untrusted_owners_code_replicates_and_no_code_leaves_its_role() {
 async fn row_code_needs_trust_and_then_finds_the_applications_names() {
     let bed = Bed::new().await;
     let functions = "CREATE FUNCTION half(int) RETURNS int IMMUTABLE RETURN $1 / 2
-        CREATE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN half($1); END'
-        CREATE TABLE t (id int PRIMARY KEY CHECK (f(id) > 0), g int GENERATED ALWAYS AS (f(id)) STORED)
+        CREATE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE plpgsql \
+            AS 'BEGIN RETURN half($1); END'
+        CREATE TABLE t (id int PRIMARY KEY CHECK (f(id) > 0), \
+            g int GENERATED ALWAYS AS (f(id)) STORED)
         CREATE INDEX ON t (f(id)); INSERT INTO t VALUES (2), (4)";
     let application = install(&bed, functions).await;
     let (mut config, owner) = (bed.config(), format!("{}_app", bed.name));
@@ -178,8 +180,8 @@ mod long {
         assert_has(&message, &["function public.nightly", "belongs to role"]);
     }
 
-    /// After the schema, each paragraph has a line that an administrator runs on the subscriber, the
-    /// application's migration, and the words that `status` then shows.
+    /// After the schema, each paragraph has a line that an administrator runs on the subscriber,
+    /// the application's migration, and the words that `status` then shows.
     #[tokio::test]
     async fn no_migration_of_an_untrusted_owner_runs_its_code_as_the_apply_role() {
         for row in include_str!("code/guards.sql").split("\n\n").skip(1) {
@@ -210,7 +212,8 @@ mod long {
     async fn a_slow_refresh_holds_up_no_row_and_a_failed_one_leaves_none() {
         let bed = Bed::new().await;
         let script = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)
-            CREATE MATERIALIZED VIEW m AS SELECT id FROM t WHERE pg_advisory_xact_lock(7)::text = ''";
+            CREATE MATERIALIZED VIEW m AS SELECT id FROM t \
+                WHERE pg_advisory_xact_lock(7)::text = ''";
         let application = install(&bed, script).await;
         let mut pipeline = bed.pipeline().await;
         pipeline.catch_up().await;

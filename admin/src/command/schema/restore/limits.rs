@@ -1,8 +1,8 @@
 //! Keeps a recovery from doing what replicated DDL would have refused.
 //!
-//! Nobody reviews the statements of `resync --all`. So it creates no code of an untrusted owner that
-//! would run as the apply role, and grants nothing unless grants are replicated. It does revoke what
-//! the comparison shows.
+//! Nobody reviews the statements of `resync --all`. So it creates no code of an untrusted owner
+//! that would run as the apply role, and grants nothing unless grants are replicated. It does
+//! revoke what the comparison shows.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
