@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use walbraid_schemas::Stop;
 use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sandbox::{SANDBOX_SCHEMA_PREFIX, Sandbox};
+use walbraid_schemas::sandbox::{SANDBOX_SCHEMA_PREFIX, StatementSandbox};
 use walbraid_schemas::sql::quote::{identifier, qualified, readable};
 
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName};
@@ -94,7 +94,7 @@ pub struct CommandStep {
     /// For a statement that can run no code: the quoted role whose privileges the server checks.
     pub role: Option<String>,
     /// Set if the statements run in a sandbox.
-    pub sandbox: Option<Sandbox>,
+    pub sandbox: Option<StatementSandbox>,
     /// Set if the apply role may run them instead: the SQL that must then follow, if any.
     pub bypass: Option<String>,
     /// The consequence if it fails.

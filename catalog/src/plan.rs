@@ -17,7 +17,7 @@ pub(crate) mod statements;
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::sandbox::Sandbox;
+use walbraid_schemas::sandbox::StatementSandbox;
 
 use crate::object::{CatalogSchema, ObjectId};
 
@@ -91,7 +91,7 @@ pub struct MigrationStep {
     /// If the values cannot be cast: the statement that works once the table is empty.
     pub on_empty_table: Option<String>,
     /// Set if reading the SQL can run a role's code, or depends on the search path.
-    pub sandbox: Option<Sandbox>,
+    pub sandbox: Option<StatementSandbox>,
 }
 
 impl MigrationStep {

@@ -21,7 +21,7 @@ use crate::sql::quote::{identifier, literal};
 /// The start of the name of the schema that exists while a statement runs.
 pub const SANDBOX_SCHEMA_PREFIX: &str = "walbraid_sandbox_";
 
-/// A PL/pgSQL block that reads the variables which [`Sandbox::wrap`] declares.
+/// A PL/pgSQL block that reads the variables which [`StatementSandbox::wrap`] declares.
 pub static RUN_IN_SANDBOX: LazyLock<String> = LazyLock::new(|| {
     expand_traces(include_str!("sandbox/run.sql")).replace("{refuse overloads}", REFUSE_OVERLOADS)
 });
@@ -48,7 +48,7 @@ pub enum SandboxRole {
 
 /// The circumstances in which a statement runs. Schemas are unquoted.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Sandbox {
+pub struct StatementSandbox {
     /// The role that runs it.
     pub role: SandboxRole,
     /// The schema in which it creates an object, or an empty string.
@@ -90,7 +90,7 @@ pub fn with_search_path(path: &str, sql: &str) -> String {
     format!("SET LOCAL search_path = {path}; {sql}\n; SET LOCAL search_path = {PINNED_SEARCH_PATH}")
 }
 
-impl Sandbox {
+impl StatementSandbox {
     /// The SQL that runs `sql`, which can be several statements, inside the sandbox.
     pub fn wrap(&self, sql: &str) -> String {
         let owner = match &self.role {

@@ -1,11 +1,11 @@
-//! Decides which statements run in a [`Sandbox`], and as which role.
+//! Decides which statements run in a [`StatementSandbox`], and as which role.
 //!
 //! The expressions of tables and domains also run when rows are applied, so they are either
 //! harmless or trusted. Their sandbox keeps the session's role, and only sets the search path.
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::sandbox::{Sandbox, SandboxRole};
+use walbraid_schemas::sandbox::{SandboxRole, StatementSandbox};
 
 use super::{StepAction, statements};
 use crate::name::{list_names, split_name};
@@ -17,7 +17,7 @@ pub(crate) fn choose_sandbox(
     action: &StepAction,
     sql: &str,
     source: &CatalogSchema,
-) -> Option<Sandbox> {
+) -> Option<StatementSandbox> {
     let is_retyped = *action == StepAction::alter("type");
     let defines = match action {
         StepAction::Create => true,
@@ -60,15 +60,15 @@ pub(crate) fn choose_sandbox(
         let columns = after.take_while(|(id, _)| id.name.starts_with(&prefix));
         operator_schemas.extend(columns.flat_map(|(_, column)| list_operator_schemas(column)));
     }
-    (!operator_schemas.is_empty()).then(|| Sandbox {
+    (!operator_schemas.is_empty()).then(|| StatementSandbox {
         operator_schemas,
         reread,
-        ..Sandbox::default()
+        ..StatementSandbox::default()
     })
 }
 
 /// The sandbox in which the object's owner runs `sql`.
-pub(crate) fn prepare_sandbox(object: &CatalogObject, sql: &str) -> Sandbox {
+pub(crate) fn prepare_sandbox(object: &CatalogObject, sql: &str) -> StatementSandbox {
     let kind = object.kind();
     let owner = (object.notes.get("creator").map(String::as_str)).or(object.fact("owner"));
     let role = match object.parent {
@@ -78,7 +78,7 @@ pub(crate) fn prepare_sandbox(object: &CatalogObject, sql: &str) -> Sandbox {
     let is_in_schema = object.parent.is_none() && kind != ObjectKind::Extension
         || object.notes.contains_key("index")
         || kind == ObjectKind::Statistics;
-    Sandbox {
+    StatementSandbox {
         role: role.unwrap_or_default(),
         home: if is_in_schema {
             object.schema.clone()
@@ -89,7 +89,7 @@ pub(crate) fn prepare_sandbox(object: &CatalogObject, sql: &str) -> Sandbox {
         operator_schemas: list_operator_schemas(object),
         creates_extension: kind == ObjectKind::Extension,
         is_query: matches!(kind, ObjectKind::Index | ObjectKind::Statistics),
-        ..Sandbox::default()
+        ..StatementSandbox::default()
     }
 }
 

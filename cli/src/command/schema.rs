@@ -14,7 +14,7 @@ use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, Step
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::Stop;
 use walbraid_schemas::process::shell::shell_word;
-use walbraid_schemas::sandbox::{PINNED_SEARCH_PATH, Sandbox};
+use walbraid_schemas::sandbox::{PINNED_SEARCH_PATH, StatementSandbox};
 use walbraid_schemas::sql::quote;
 use walbraid_subscriber::store::marks;
 
@@ -145,7 +145,10 @@ async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<
             }
             _ => {}
         }
-        let path = step.sandbox.as_ref().map(Sandbox::write_search_path);
+        let path = step
+            .sandbox
+            .as_ref()
+            .map(StatementSandbox::write_search_path);
         match path.filter(|path| path != PINNED_SEARCH_PATH) {
             Some(path) => {
                 statement(&format!("SET search_path = {path}"));

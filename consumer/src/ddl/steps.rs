@@ -13,7 +13,9 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::process::shell::shell_word;
-use walbraid_schemas::sandbox::{Sandbox, SandboxRole, may_lack_privilege, with_search_path};
+use walbraid_schemas::sandbox::{
+    SandboxRole, StatementSandbox, may_lack_privilege, with_search_path,
+};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::savepoint::{attempt, describe_confined, read_refusal};
 use walbraid_subscriber::local_views::{BlockedStatement, may_be_blocked, may_be_misfit};
@@ -191,9 +193,9 @@ impl ChangeApplier<'_> {
         }
     }
 
-    fn complete_sandbox(&self, sandbox: &Sandbox) -> Sandbox {
+    fn complete_sandbox(&self, sandbox: &StatementSandbox) -> StatementSandbox {
         let runs_row_code = sandbox.role == SandboxRole::Current && sandbox.home.is_empty();
-        Sandbox {
+        StatementSandbox {
             later_path: runs_row_code.then(|| self.row_path.clone()),
             trusted_roles: self.trusted_roles.to_vec(),
             ..sandbox.clone()

@@ -17,7 +17,7 @@ mod queries;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::sandbox::{RUN_IN_SANDBOX, Sandbox, SandboxRole};
+use walbraid_schemas::sandbox::{RUN_IN_SANDBOX, SandboxRole, StatementSandbox};
 use walbraid_schemas::sql::quote::literal;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
@@ -66,7 +66,7 @@ struct LiftedObject {
     missing_membership: Option<String>,
     is_routine: bool,
     is_temporary: bool,
-    sandbox: Sandbox,
+    sandbox: StatementSandbox,
     /// Only the administrator's function could create it, and that one would run code unconfined.
     stays_dropped: bool,
     /// It is a materialized view that is back, and refreshed.
@@ -90,11 +90,11 @@ impl LiftedObject {
             creation: row.try_get("creation")?,
             rows_table: row.try_get("rows_table")?,
             missing_membership: (!may_own).then_some(row.try_get("membership")?),
-            sandbox: Sandbox {
+            sandbox: StatementSandbox {
                 role: owner.map(SandboxRole::Named).unwrap_or_default(),
                 home: row.try_get("schema")?,
                 operator_schemas: operator_schemas.into_iter().collect(),
-                ..Sandbox::default()
+                ..StatementSandbox::default()
             },
             stays_dropped: false,
             is_filled: false,

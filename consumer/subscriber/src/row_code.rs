@@ -70,7 +70,6 @@ pub struct UntrustedCode {
     pub schema: String,
     /// The name in that schema.
     pub name: String,
-    pub is_routine: bool,
     /// The code as a message names it.
     pub object: String,
 }
@@ -95,7 +94,6 @@ impl CodeSearch<'_> {
                 owner: row.try_get("owner")?,
                 schema: row.try_get("schema")?,
                 name: row.try_get("name")?,
-                is_routine: row.try_get("is_routine")?,
                 object: row.try_get("object")?,
             });
         }

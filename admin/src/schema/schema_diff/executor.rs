@@ -9,7 +9,7 @@ use walbraid_catalog::{
     CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
 };
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::sandbox::{Sandbox, may_lack_privilege};
+use walbraid_schemas::sandbox::{StatementSandbox, may_lack_privilege};
 use walbraid_schemas::sql::quote::{identifier, literal};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::local_views::{BlockedStatement, LiftedViews, may_be_blocked};
@@ -228,7 +228,7 @@ impl StepExecutor<'_> {
             if step.object.kind == ObjectKind::Schema {
                 permitted.clear();
             }
-            let sandbox = step.sandbox.clone().map(|sandbox| Sandbox {
+            let sandbox = step.sandbox.clone().map(|sandbox| StatementSandbox {
                 trusted_roles: trusted.to_vec(),
                 ..sandbox
             });
@@ -284,7 +284,7 @@ impl StepExecutor<'_> {
     async fn run_confined(
         &self,
         step: &MigrationStep,
-        sandbox: &Sandbox,
+        sandbox: &StatementSandbox,
     ) -> Result<(), tokio_postgres::Error> {
         let subscriber = &self.servers.subscriber;
         let confined = format!(

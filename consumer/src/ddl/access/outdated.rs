@@ -5,7 +5,7 @@
 
 use walbraid_catalog::{CatalogAddress, ObjectLabel};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::sandbox::{Sandbox, SandboxRole};
+use walbraid_schemas::sandbox::{SandboxRole, StatementSandbox};
 use walbraid_subscriber::database::savepoint::attempt;
 use walbraid_subscriber::store::reports::DdlReport;
 
@@ -28,10 +28,10 @@ impl ChangeApplier<'_> {
             let (statement, former): (&str, &str) =
                 (row.try_get("closing")?, row.try_get("former")?);
             let owner: Option<String> = row.try_get("confined_owner")?;
-            let sandbox = Sandbox {
+            let sandbox = StatementSandbox {
                 role: owner.map(SandboxRole::Named).unwrap_or_default(),
                 home: row.try_get("schema")?,
-                ..Sandbox::default()
+                ..StatementSandbox::default()
             };
             if attempt(self.session, &sandbox.wrap(statement))
                 .await?

@@ -49,7 +49,7 @@ WITH RECURSIVE reached (class, id) AS (
             AND (SELECT nspname FROM pg_namespace WHERE oid = v.relnamespace) = ANY (words)
     ) next
 )
-SELECT pg_get_userbyid(owner)::text AS owner, nspname::text AS schema, name::text, is_routine,
+SELECT pg_get_userbyid(owner)::text AS owner, nspname::text AS schema, name::text,
     replace(pg_describe_object(class, id, 0), '"', '') AS object
 FROM reached, LATERAL (
     SELECT proowner, pronamespace, proname, true, NULL FROM pg_proc p
@@ -78,4 +78,4 @@ WHERE CASE
     WHEN (SELECT rolsuper OR rolname = ANY ($3::text[]::name[]) FROM pg_roles WHERE oid = owner)
         THEN false
     ELSE is_routine OR EXISTS (SELECT FROM {restricted calls in tree} calls) END
-ORDER BY NOT is_routine, 5
+ORDER BY NOT is_routine, object

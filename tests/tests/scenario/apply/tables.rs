@@ -146,8 +146,8 @@ async fn a_column_of_the_subscriber_that_nobody_fills_stops_by_name_until_it_has
     bed.run_on_publisher("INSERT INTO t VALUES (1)").await;
     let message = pipeline.consumer().stops(26).await;
     message.assert_has(&["relation \"public\".\"t\"", "\"Made by\""]);
-    let mend = "ALTER TABLE t ALTER \"Made by\" SET DEFAULT 'walbraid'";
-    bed.run_on_subscriber(mend).await;
+    let remedy = "ALTER TABLE t ALTER \"Made by\" SET DEFAULT 'walbraid'";
+    bed.run_on_subscriber(remedy).await;
     pipeline.start_consumer();
     pipeline.finish_equal(&bed).await;
 }
